@@ -36,7 +36,7 @@ export class Hooks {
   }
 
   @Method({ output: z.array(Delivery), http: "GET /webhook/deliveries", interceptors: [customer] })
-  async log(_: void, ctx: Context) {
+  async log(_: void, ctx: Context): Promise<z.infer<typeof Delivery>[]> {
     return await ctx.use(db).select().from(deliveries).where(eq(deliveries.account, accountOf(ctx)!.id));
   }
 
