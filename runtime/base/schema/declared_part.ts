@@ -19,7 +19,7 @@ import { LIMITS } from "../model/policy.ts";
  */
 export function validateOutput(schema: AnySchema, value: unknown, what: string): unknown {
   const { vendor } = schema["~standard"];
-  const shape = SELF_CLEANING_VENDORS.has(vendor) ? undefined : declaredShapeOf(schema);
+  const shape = VENDORS_SENT_AS_PARSED.has(vendor) ? undefined : declaredShapeOf(schema);
   const result = validate(
     schema,
     shape === undefined ? value : declaredPartOf(value, shape),
@@ -31,8 +31,17 @@ export function validateOutput(schema: AnySchema, value: unknown, what: string):
     : result;
 }
 
-/** The libraries whose results have no undeclared keys. */
-const SELF_CLEANING_VENDORS: ReadonlySet<string> = new Set(["zod", "valibot", "protobuf", "muon"]);
+/**
+ * The schemas whose results are sent as they are. They have no undeclared keys, except with a sidecar's OpenAPI document,
+ * which allows the keys that it does not list.
+ */
+const VENDORS_SENT_AS_PARSED: ReadonlySet<string> = new Set([
+  "zod",
+  "valibot",
+  "protobuf",
+  "muon",
+  "OpenAPI",
+]);
 
 /** The public members of a schema of yup, which has no JSON Schema. */
 interface YupSchema {

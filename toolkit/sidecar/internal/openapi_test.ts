@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { validateOutput } from "../../../runtime/base/schema/declared_part.ts";
 import { describeEndpoint } from "../../../runtime/base/schema/description.ts";
 import { endpointsFromOpenApi } from "./openapi.ts";
 
@@ -45,4 +46,11 @@ test("nullable of OpenAPI 3.0 becomes a union with null", () => {
   assert.deepEqual(describeEndpoint(walk!).input, {
     properties: { a: { anyOf: [{ type: "string" }, { type: "null" }] } },
   });
+});
+
+test("an output keeps the fields that the document does not list, as OpenAPI allows", () => {
+  const schema = { type: "object", properties: { score: { type: "number" } } };
+  const post = { responses: { 200: { content: { "application/json": { schema } } } } };
+  const [{ output }] = endpointsFromOpenApi({ paths: { "/tree.Tree/Walk": { post } } }, "tree");
+  assert.deepEqual(validateOutput(output, { score: 1, label: "a" }, "output"), { score: 1, label: "a" });
 });
