@@ -404,6 +404,10 @@ function indexValiditySql(name: string): string {
     WHERE indrelid = 'muon_kv'::regclass AND relname = ${name}`;
 }
 
+/**
+ * A build counts as `busy` until it has committed. It stops reporting its progress a moment earlier, while its index
+ * still looks invalid.
+ */
 const INDEX_STATE_SQL = `
 SELECT (${
   indexValiditySql("$1")
@@ -411,7 +415,8 @@ SELECT (${
   relowner::regrole::text AS owner, has_schema_privilege(relnamespace, 'CREATE') AS creates,
   has_schema_privilege(relowner, relnamespace, 'CREATE') AS "ownerCreates",
   EXISTS (SELECT FROM pg_stat_progress_create_index
-    WHERE datname = current_database() AND coalesce(relid = pg_class.oid, true)) AS busy
+    WHERE datname = current_database() AND coalesce(relid = pg_class.oid, true))
+  OR EXISTS (SELECT FROM pg_index JOIN pg_locks ON transactionid = pg_index.xmax WHERE indrelid = pg_class.oid) AS busy
 FROM pg_class WHERE oid = 'muon_kv'::regclass`;
 
 interface IndexState

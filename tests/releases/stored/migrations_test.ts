@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
+import postgres from "postgres";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
@@ -101,6 +102,31 @@ describe("postgres", { skip: without("postgres") }, () => {
     await using store = await openStore(engine.url);
     assert.ok(await store.kv.commit([{ key: "notes/b", value: utf8("1"), keepTtl: true }]) > 4e15);
     await assert.rejects(psql(engine, "UPDATE muon_kv_head SET revision = 1"), /newer format/);
+  });
+
+  test("an index whose build has ended, but is not committed yet, is not dropped", async () => {
+    await using engine = await inFormat1("postgres");
+    await psql(
+      engine,
+      "ALTER TABLE muon_kv ADD COLUMN written bigint",
+      "CREATE INDEX muon_kv_written ON muon_kv (written) WHERE written IS NOT NULL",
+      "UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'muon_kv_written'::regclass",
+    );
+    const indexId = () => psql(engine, "SELECT 'muon_kv_written'::regclass::oid");
+    const before = await indexId();
+    // The last step of a concurrent build holds no lock on the table, and reports no progress.
+    const builder = postgres(engine.url, { max: 1 });
+    await using _ = { [Symbol.asyncDispose]: () => builder.end() };
+    let notes;
+    await builder.begin(async (build) => {
+      await build`UPDATE pg_index SET indisvalid = true WHERE indexrelid = 'muon_kv_written'::regclass`;
+      notes = notesOfSeveral(engine.url);
+      const lookers =
+        "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'pg_stat_progress|^DROP' AND pid <> pg_backend_pid()";
+      await until(async () => Number(await psql(engine, lookers)) >= 4);
+    });
+    assert.deepEqual(await notes, [NOTES, NOTES, NOTES, NOTES]);
+    assert.equal(await indexId(), before);
   });
 
   test("a role that is not the owner changes nothing, and works once the store is migrated", async () => {
