@@ -47,8 +47,18 @@ export function withFinalHeaders(
     return complete(response);
   } catch {
     // Copy the response, because its headers are immutable, as those of `fetch` and `Response.redirect` are.
-    return complete(new Response(response.body, response));
+    return complete(copyOf(response));
   }
+}
+
+/** Copies a response. `fetch` unpacks a compressed body, so the copy of its response loses the headers of the packed one. */
+function copyOf(response: Response): Response {
+  const copy = new Response(response.body, response);
+  if (response.url !== "" && /^(?:gzip|br)$/.test(copy.headers.get("content-encoding") ?? "")) {
+    copy.headers.delete("content-encoding");
+    copy.headers.delete("content-length");
+  }
+  return copy;
 }
 
 /** Adds a policy beside the present ones. Browsers enforce all policies of a response. */
