@@ -74,3 +74,11 @@ test("a start that fails does not say that the service starts without other reso
   await assert.rejects(service.start(), /"table" cannot be used/);
   assert.deepEqual(warnings, []);
 });
+
+test("resources that reach each other through the service are named as a circle", async () => {
+  await using service = await started();
+  const hen = { name: "hen", open: () => service.use(egg) };
+  const egg = { name: "egg", open: () => service.use(hen) };
+  const farm = { name: "farm", open: () => service.use(hen) };
+  assert.throws(() => service.use(farm), /cannot use each other: hen → egg → hen$/);
+});

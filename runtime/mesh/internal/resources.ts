@@ -258,6 +258,13 @@ export class Resources {
     }
     const isolateMemory = resource.lasting ? this.#options.isolate?.memory : undefined;
     if (isolateMemory?.has(resource)) return isolateMemory.get(resource) as T;
+    // An `open` that has returned has its instance, so this one is still on the stack.
+    if (this.#waitsByOpeningResource.has(resource)) {
+      const onStack = [...this.#waitsByOpeningResource.keys()].filter((each) =>
+        !this.#instancesByResource.has(each)
+      );
+      throw circleError([...onStack.slice(onStack.indexOf(resource)), resource].map(({ name }) => name));
+    }
     this.#waitsByOpeningResource.set(resource, new Set());
     const endOpening = (): boolean => this.#waitsByOpeningResource.delete(resource);
     let instance: T;
