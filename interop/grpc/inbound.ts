@@ -213,10 +213,8 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   header(metadata: Metadata): void {
     if (!this.#canSend(metadata)) return;
-    if (!this.#headersSent) this.#header = metadata;
-    else {this.#lateHeader = Metadata.from([...metadata].filter(([key, value]) =>
-        this.#header.get(key) !== value
-      ));}
+    if (!this.#headersSent) return void (this.#header = metadata);
+    this.#lateHeader = Metadata.from([...metadata].filter(([key, value]) => this.#header.get(key) !== value));
   }
 
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {

@@ -5,6 +5,7 @@
  */
 
 import { Buffer } from "node:buffer";
+import { setField } from "../../runtime/base/util/set_field.ts";
 import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/base/util/json.ts";
 import { isPlainObject } from "../../os/shared/freeze.ts";
@@ -112,7 +113,8 @@ function objectFromPairs(
     const key = path.at(-1)!;
     const parent = path.slice(0, -1).reduce<unknown>((outer, name) => {
       if (!isPlainObject(outer)) return undefined;
-      return Object.hasOwn(outer, name) ? outer[name] : setField(outer, name, {});
+      if (!Object.hasOwn(outer, name)) setField(outer, name, {});
+      return outer[name];
     }, input);
     if (!isPlainObject(parent) || Object.hasOwn(parent, key)) {
       throw wrongUse(`${fieldName} is given twice`, `write a list as ${fieldName}:='["a","b"]'`);
@@ -137,12 +139,6 @@ function pathOf(fieldName: string, inputType: ValueRecord | null | undefined): r
 
 function fieldOf(type: ValueRecord | null | undefined, fieldName: string): ValueRecord | undefined {
   return type?.values?.find(({ name }) => name === fieldName);
-}
-
-/** Defines the field, because an assignment to `__proto__` would change the prototype. */
-function setField<T>(object: object, name: string, value: T): T {
-  Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true });
-  return value;
 }
 
 /**

@@ -95,7 +95,8 @@ export interface WebOptions<C = Context> {
   readonly websocket?: object | undefined;
   /**
    * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes bypass the middleware and
-   * all of muon's checks, so they may be pages and files, but no functions. The option needs `server: "native"`, and has no effect on other runtimes.
+   * all of muon's checks, so they may be pages and files, but no functions. The option needs `server: "native"`, and
+   * has no effect on other runtimes.
    *
    * @default {none}
    */
