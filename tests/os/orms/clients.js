@@ -87,8 +87,9 @@ const drizzle = (database, unwrapped) => ({
   transactUnseen: unwrapped && ((work) => unwrapped.call(database.session, work)),
   transact: (work) => database.transaction(work),
   run: (on, sql) => on.execute(sql),
-  // Drizzle never releases a connection whose BEGIN has failed, and a pool of pg would wait for it.
-  close: () => void database.$client.end(),
+  // Drizzle never releases a connection whose BEGIN has failed, and a pool of pg would wait for it. Without a
+  // callback, a pool of mysql2 throws if the proxy closes first.
+  close: () => void database.$client.end(ignore),
 });
 
 /** Puts Drizzle's own method `transaction` on the session, as a tracer does that has come before the outbox. */
@@ -119,7 +120,7 @@ function prisma(folder, adapter, pool) {
     database: pool ?? layer,
     transact: (work) => layer.$transaction(work, { maxWait: 60_000, timeout: 60_000 }),
     run: (on, sql) => on.$executeRawUnsafe(sql),
-    close: () => Promise.all([layer.$disconnect(), pool?.end()]),
+    close: () => Promise.all([layer.$disconnect(), pool?.end(ignore)]),
   };
 }
 
