@@ -52,11 +52,7 @@ export function createSystem(options: SystemOptions = {}): System {
     version: Deno.version.deno,
     isTerminal: Deno.stderr.isTerminal(),
     files: denoFiles,
-    // A variable without permission counts as not set. The check keeps Deno from prompting for it.
-    env: (variable) =>
-      Deno.permissions.querySync({ name: "env", variable }).state === "granted"
-        ? Deno.env.get(variable)
-        : undefined,
+    env: readVariable,
     envNames: () =>
       Deno.permissions.querySync({ name: "env" }).state === "granted" ? Object.keys(Deno.env.toObject()) : [],
     writeError: outputWriter(2, { write: (bytes) => Deno.stderr.writeSync(bytes) }),
@@ -105,7 +101,19 @@ async function openHost(host: SiteHostOptions, clock: Clock): Promise<Host> {
   }
   await prepareWs();
   const { serveNet } = await import("../net/net_host.ts");
-  return serveNet(host, { clock, captureContext, resetContext });
+  return serveNet(host, {
+    clock,
+    captureContext,
+    resetContext,
+    tracesHttp: readVariable("OTEL_DENO") !== undefined,
+  });
+}
+
+/** A variable without permission counts as not set. The check keeps Deno from prompting for it. */
+function readVariable(variable: string): string | undefined {
+  return Deno.permissions.querySync({ name: "env", variable }).state === "granted"
+    ? Deno.env.get(variable)
+    : undefined;
 }
 
 function trackUntilDisposed(host: Host): void {

@@ -60,14 +60,14 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> {
     return this.#body ??= bodyOf(this.#message, {
       cancel: () => discardBody(this.#message),
-      error: (cause) => cause ?? cutOff(),
+      error: (cause) => cause ?? cutOffError(),
     });
   }
 
   async bytes(): Promise<Uint8Array> {
     // A body that arrived with the headers is available after this microtask, and needs no listener.
     await undefined;
-    if (this.aborted) throw cutOff();
+    if (this.aborted) throw cutOffError();
     const first = this.#message.read() as Uint8Array | null;
     const { complete, headers } = this.#message;
     // `node:http` returns parts of a large shared buffer.
@@ -81,7 +81,7 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
     const parts = new Reassembly();
     if (first !== null) parts.add(first);
     return new Promise((resolve, reject) => {
-      this.#cutOff = () => reject(cutOff());
+      this.#cutOff = () => reject(cutOffError());
       this.#message.on("data", (part: Uint8Array) => parts.add(part));
       this.#message.on("end", () => {
         this.#cutOff = undefined;
@@ -107,6 +107,7 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
   }
 }
 
-function cutOff(): TypeError {
+/** Returns the error with which the read of a body fails if its client has left. */
+export function cutOffError(): TypeError {
   return new TypeError("The client went before the request's body was complete");
 }

@@ -53,7 +53,9 @@ export const SWEEP = 30_000;
 const NEWCOMER = 250;
 
 /** What the net host needs of its runtime. */
-type NetRuntime = Pick<Platform, "captureContext"> & Pick<NetHttp1Options, "clock" | "resetContext">;
+type NetRuntime =
+  & Pick<Platform, "captureContext">
+  & Pick<NetHttp1Options, "clock" | "resetContext" | "tracesHttp">;
 
 /**
  * Listens with the net host.
@@ -128,7 +130,10 @@ class NetHost implements Host {
   #closed = false;
   readonly #idle = new Wakeup();
 
-  constructor(options: SiteHostOptions, { clock, captureContext = captureOnNode, resetContext }: NetRuntime) {
+  constructor(
+    options: SiteHostOptions,
+    { clock, captureContext = captureOnNode, resetContext, tracesHttp }: NetRuntime,
+  ) {
     this.#options = options;
     this.#clock = clock;
     this.#inEvents = process.versions.deno === undefined ? undefined : captureContext();
@@ -149,6 +154,7 @@ class NetHost implements Host {
       report: this.#report,
       draining: refuses,
     }, () => inStartContext ?? captureContext());
+    const inCopy = <R>(begin: () => R): R => captureContext()(begin);
     // Only Node keeps a value of `enterWith` from the next request of a connection.
     const needsCopy = captureContext !== captureOnNode;
     this.#http1 = new NetHttp1({
@@ -163,8 +169,10 @@ class NetHost implements Host {
       refuses,
       leaving: () => this.#leaving,
       resetContext,
-      asOwnRequest: needsCopy ? (begin) => captureContext()(begin) : (begin) => begin(),
+      asOwnRequest: needsCopy ? inCopy : (begin) => begin(),
+      asAppRequest: inStartContext === undefined ? inCopy : (begin) => inStartContext(() => inCopy(begin)),
       inStartContext,
+      tracesHttp,
     });
   }
 

@@ -1,6 +1,6 @@
 /**
  * Serves the HTTP/1.1 connections of the net host. A connection begins on the fast path, muon's own HTTP parser. It
- * moves to `node:http` with the first request that the fast path cannot parse, or that is for a web application.
+ * moves to `node:http` with the first request that the fast path cannot parse, or that a tracer must see.
  *
  * @module
  */
@@ -11,8 +11,8 @@ import type { Duplex } from "node:stream";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { RunInContext } from "../../runtime/base/system/platform.ts";
 import {
-  type AnswerProtocol,
   draining,
+  type FetchProtocol,
   type Refusal,
   type SiteProtocol,
   toAnswer,
@@ -29,6 +29,7 @@ import {
   type FastPathHost,
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
+import { watchForTracers } from "./http_tracers.ts";
 import { lingerAfter } from "./lingering.ts";
 import { patchDenoTlsWrites, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { optionsIgnoringUnknownUpgrades, Upgrades, type UpgradesOptions } from "./upgrade.ts";
@@ -68,7 +69,11 @@ export interface NetHttp1Options extends UpgradesOptions {
   /** Whether new requests get status 503. */
   readonly refuses: () => boolean;
   /** Runs a callback that handles a request in a new async context for that request. */
-  readonly asOwnRequest: FastPathHost["asOwnRequest"];
+  readonly asOwnRequest: <R>(begin: () => R) => R;
+  /** Likewise for a request of a web application, whose middleware may change the context with `enterWith`. */
+  readonly asAppRequest: <R>(begin: () => R) => R;
+  /** Whether the runtime itself traces the requests of `node:http`. @default {false} */
+  readonly tracesHttp?: boolean | undefined;
   /**
    * Runs a callback in the async context of the host's start, so that the requests of `node:http` inherit that context.
    * @default {that of their socket's events}
@@ -87,12 +92,14 @@ export class NetHttp1 {
   readonly #fastPathHost: FastPathHost;
   readonly #upgrades: Upgrades;
   #httpServer: HttpServer | undefined;
+  #hasTracer: (() => boolean) | undefined;
 
   constructor(options: NetHttp1Options) {
-    const { mounts, report, keepAlive, asOwnRequest } = this.#options = options;
+    const { mounts, report, keepAlive, secure, clock, asOwnRequest, asAppRequest } = this.#options = options;
     this.#upgrades = new Upgrades(options);
     this.#fastPathHost = {
-      asOwnRequest,
+      secure,
+      clock,
       get draining(): boolean {
         return options.draining();
       },
@@ -100,14 +107,20 @@ export class NetHttp1 {
         return options.leaving();
       },
       keepAlive,
-      find(head): AnswerProtocol | undefined {
-        const protocol: SiteProtocol | undefined = options.refuses() ? undefined : mounts.http(head);
-        // Leave the requests of a web application to `node:http`, because tracers and error trackers see requests only
-        // there.
-        return protocol?.answer === undefined || protocol.hasApp ? undefined : protocol as AnswerProtocol;
+      find: (head): FetchProtocol | undefined => {
+        const protocol = options.refuses() ? undefined : mounts.http(head);
+        return protocol && isApp(protocol) && this.#isTraced() ? undefined : protocol;
       },
+      respond: (protocol, request, peer) =>
+        (isApp(protocol) ? asAppRequest : asOwnRequest)(() => respondWithProtocol(protocol, request, peer)),
       failed: (error, { head, protocol }) => toAnswer(broken(error, { report, protocol, request: head })),
     };
+  }
+
+  /** Whether a tracer or an error tracker waits for requests in `node:http`, the only place where it sees them. */
+  #isTraced(): boolean {
+    this.#hasTracer ??= watchForTracers(this.#httpServer ??= this.#createHttpServer());
+    return this.#options.tracesHttp === true || this.#hasTracer();
   }
 
   /** Serves a connection. `first` holds the bytes that were already read from its socket. */
@@ -128,7 +141,7 @@ export class NetHttp1 {
   }
 
   /**
-   * Creates the `node:http` server. This happens only at the first request that the fast path cannot serve, because
+   * Creates the `node:http` server. This happens only at the first request that may need it, because
    * loading `node:http` slows down the start.
    */
   #createHttpServer(): HttpServer {
@@ -201,6 +214,11 @@ export class NetHttp1 {
       response.destroy();
     }
   }
+}
+
+/** Whether a web application responds to the requests of a protocol. */
+function isApp({ hasApp, answer }: SiteProtocol): boolean {
+  return hasApp ?? answer === undefined;
 }
 
 /**

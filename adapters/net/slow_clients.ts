@@ -21,6 +21,8 @@ export interface WatchedConnection {
   readonly served: number;
   /** The request that `node:http` is handling. */
   readonly message: IncomingMessage | undefined;
+  /** Serves the connection instead of `node:http`. */
+  readonly fastPath: { readonly awaitsBody: boolean } | undefined;
 }
 
 /** The state of a connection at the previous check. */
@@ -50,7 +52,7 @@ export function watchSlowClients<C extends WatchedConnection>(
   const interval = Math.min(MAX_CHECK_INTERVAL, headersTimeout / 4, bodyTimeout / 4);
   const snapshots = new WeakMap<C, ConnectionSnapshot>();
   const checkConnection = (connection: C, now: number) => {
-    const { socket, served, message } = connection;
+    const { socket, served, message, fastPath } = connection;
     const bytes = socket.bytesRead;
     const isConnectionBusy = isBusy(connection);
     const previousSnapshot = snapshots.get(connection);
@@ -60,7 +62,7 @@ export function watchSlowClients<C extends WatchedConnection>(
         : undefined;
     const isWaitingForClient = isConnectionBusy
       // A body that nobody reads, or that its reader has paused, waits for the handler and not for the client.
-      ? message?.complete === false && message.readableFlowing === true &&
+      ? (fastPath?.awaitsBody ?? (message?.complete === false && message.readableFlowing === true)) &&
         previousInSamePhase?.bytes === bytes
       : served === 0 ||
         previousInSamePhase !== undefined &&

@@ -5,7 +5,14 @@
  * @module
  */
 
-import type { BareAnswer, Host, HostOptions, Peer, Protocol } from "../../runtime/base/http/host.ts";
+import type {
+  BareAnswer,
+  Host,
+  HostOptions,
+  Peer,
+  Protocol,
+  WebAnswer,
+} from "../../runtime/base/http/host.ts";
 import type { NativeConnection, SocketAcceptance } from "../../runtime/base/http/native_server.ts";
 import {
   asksForSocket,
@@ -14,6 +21,7 @@ import {
   type SiteProtocol,
   toResponse,
 } from "../../runtime/base/http/protocol_router.ts";
+import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
@@ -162,7 +170,7 @@ export abstract class RuntimeHost implements Host {
 
   /** This is an async function because Bun accepts only native promises, and tracers replace the global `Promise`. */
   async #whenAnswered(
-    answer: Promise<BareAnswer>,
+    answer: Promise<BareAnswer | WebAnswer>,
     protocol: Protocol,
     request: WebRequest,
   ): Promise<Response> {
@@ -182,7 +190,7 @@ export abstract class RuntimeHost implements Host {
   }
 }
 
-function responseTo(request: WebRequest, answer: BareAnswer): Response {
+function responseTo(request: WebRequest, answer: BareAnswer | WebAnswer): Response {
   if (answer.body instanceof ReadableStream) request.lasts();
-  return responseOf(answer);
+  return responseOf(answerOf(answer));
 }

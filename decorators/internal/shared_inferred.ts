@@ -89,6 +89,7 @@ export type {
   ProxyAnswer,
   RequestHead,
   TlsOptions,
+  WebAnswer,
 } from "../../runtime/base/http/host.ts";
 export type {
   DenoKvAtomic,

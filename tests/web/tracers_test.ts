@@ -1,4 +1,4 @@
-/** Tracers instrument `node:http`, so the requests of an application must pass it. */
+/** Tracers instrument `node:http`, so the requests of an application must pass it while one runs. */
 // test: every runtime
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -42,7 +42,6 @@ test("each request of a site with an application runs in the span of a tracer", 
     .get("/page", (c) => c.text("page"));
   await using site = await siteDoors([Shop], defineWeb({ app }), { native: false });
   await site.each(async ({ address }) => {
-    // Not `send`, whose `connection: close` alone would move the connection to `node:http`.
     for (const [method, path] of [["GET", "/page"], ["POST", "/orders"]]) {
       const response = await fetch(`http://${address}${path}`, { method });
       await response.text();

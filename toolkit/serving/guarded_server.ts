@@ -17,6 +17,7 @@ import type {
   MessageSocket,
   ProxyAnswer,
   RequestHead,
+  WebAnswer,
 } from "../../runtime/base/http/host.ts";
 import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
 import type { SiteProtocol } from "../../runtime/base/http/protocol_router.ts";
@@ -46,7 +47,7 @@ export interface GuardedHandlers extends Pick<SiteProtocol, "hasApp" | "native">
   /** Responds to a request. */
   readonly fetch: NonNullable<SiteProtocol["fetch"]>;
   /** Responds like `fetch`, but without creating a web `Request`, which is cheaper on Node. */
-  readonly answer?: (request: BareRequest, peer: Peer) => BareAnswer | Promise<BareAnswer>;
+  readonly answer?: NonNullable<SiteProtocol["answer"]>;
   /** Handles the WebSocket upgrades that the option `sockets` does not handle. */
   readonly upgrade?: (request: BareRequest, peer: Peer) => ProxyAnswer | Promise<ProxyAnswer>;
   /**
@@ -204,11 +205,15 @@ function guardedProtocol(
     if (refusalResponse !== undefined) onRefusal?.(request, refusalResponse);
     return refusalResponse;
   };
-  const withGuard = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
-    const refusalResponse = refusalOf(request);
-    const response = refusalResponse === undefined ? await respond(request, peer) : answerOf(refusalResponse);
-    return door === "web" ? response : guard.protectAnswer(response, request);
-  };
+  const withGuard =
+    <A extends BareAnswer | WebAnswer>(respond: (request: BareRequest, peer: Peer) => A | Promise<A>) =>
+    async (request: BareRequest, peer: Peer): Promise<A | BareAnswer> => {
+      const refusalResponse = refusalOf(request);
+      const response = refusalResponse === undefined
+        ? await respond(request, peer)
+        : answerOf(refusalResponse);
+      return door === "web" ? response : guard.protectAnswer(answerOf(response), request);
+    };
   return {
     name,
     matches,

@@ -12,7 +12,8 @@ import { Exclusions } from "./internal/exclusions.ts";
 import { meshExposureOf } from "./mesh_exposure.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
-import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer, WebAnswer } from "../../runtime/base/http/host.ts";
+import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { routeProcess } from "../../runtime/mesh/process.ts";
 import { BackgroundWork } from "../../runtime/base/system/phases.ts";
@@ -24,7 +25,7 @@ import type { Routes } from "../routing/routes.ts";
 import { hostsProblemOf, type Web } from "../../runtime/service/web.ts";
 import { RunningStreams } from "../../runtime/server/running_streams.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import { untilAborted } from "../../runtime/base/util/async.ts";
+import { andThen, untilAborted } from "../../runtime/base/util/async.ts";
 import { refuseUpgrade } from "../calls/sockets.ts";
 import { MeshBackend } from "./internal/mesh_backend.ts";
 import { webOptionsOf } from "../site/define.ts";
@@ -151,6 +152,8 @@ export interface CommandGatewayOptions {
 export interface CommandGateway extends Gateway {
   /** Like {@link Gateway.fetch}, but it also accepts the connection from the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
+  /** Like {@link Gateway.answer}, but it leaves the response of an application in its own form. */
+  answerAtPort(request: BareRequest, peer: Peer): Promise<BareAnswer | WebAnswer> | BareAnswer;
   /**
    * Whether the gateway has seen all expected services, and is not stopping. It is `undefined` if a route responds to
    * `/readyz`.
@@ -239,8 +242,9 @@ export async function openGateway(
     respond: (request, peer, connection) => site.fetch(request, peer, connection),
     isReady: () => site.declares(READINESS_PATH) ? undefined : isReady(),
     fetch: (request, { peer = { address: "" } } = {}) => site.fetch(request, peer),
-    answer: (request, peer) => site.answer(request, { peer, isReady: readinessCheck }),
-    upgrade: (request, peer) => refuseUpgrade(request) ?? site.answer(request, { peer, isUpgrade: true }),
+    answer: (request, peer) => andThen(site.answer(request, { peer, isReady: readinessCheck }), answerOf),
+    answerAtPort: (request, peer) => site.answer(request, { peer, isReady: readinessCheck }),
+    upgrade: (request, peer) => refuseUpgrade(request) ?? site.upgrade(request, peer),
     async drain(signal) {
       stopController.abort();
       streams.stop(signal);

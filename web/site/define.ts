@@ -160,8 +160,7 @@ function openEntryPoint(
       }),
     fetch: (request: Request, peer: Peer, connection?: NativeConnection) =>
       site.fetch(request, copyForRequest(peer), connection),
-    upgrade: async (request, peer) =>
-      refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
+    upgrade: async (request, peer) => refuseUpgrade(request) ?? await site.upgrade(request, peer),
     async respond(request, edgeContext) {
       const isUpgrade = edgeContext.upgrade !== undefined && wantsSocket(request);
       const { response, upgrade } = await site.respond(

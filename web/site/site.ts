@@ -15,7 +15,14 @@ import { MuonError } from "../../runtime/base/model/errors.ts";
 import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../rest/entry_checks.ts";
 import { isReadinessProbe, READINESS_PATH, readinessResponse } from "../rest/readiness_probe.ts";
 import { refuseRestRequest } from "../rest/rest_server.ts";
-import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/base/http/host.ts";
+import type {
+  BareAnswer,
+  BareRequest,
+  Peer,
+  ProxyAnswer,
+  RequestHead,
+  WebAnswer,
+} from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { withoutQuery } from "../../runtime/base/http/request_path.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
@@ -212,14 +219,28 @@ export class Site {
   }
 
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
-  answer(request: BareRequest, requestContext: SiteRequestContext): ResponseOrPromise {
+  answer(
+    request: BareRequest,
+    requestContext: SiteRequestContext,
+  ): BareAnswer | Promise<BareAnswer | WebAnswer> {
     if (this.#middleware === undefined) return this.#respondWithoutApp(request, requestContext);
-    return this.respond(request, requestContext).then(({ response, upgrade, bufferedBody }) => {
-      const bareResponse = answerOf(response, bufferedBody);
-      return upgrade === undefined
-        ? bareResponse
-        : { ...upgrade, headers: bareResponse.headers, cookies: bareResponse.cookies! };
-    });
+    return this.respond(request, requestContext).then(({ response, bufferedBody: body }) =>
+      body === undefined
+        ? response
+        : { status: response.status, statusText: "", headers: response.headers, body }
+    );
+  }
+
+  /** Responds to a request for a WebSocket or a tunnel at a port of muon. */
+  async upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> {
+    if (this.#middleware === undefined) {
+      return await this.#respondWithoutApp(request, { peer, isUpgrade: true });
+    }
+    const { response, upgrade } = await this.respond(request, { peer, isUpgrade: true });
+    const bareResponse = answerOf(response);
+    return upgrade === undefined
+      ? bareResponse
+      : { ...upgrade, headers: bareResponse.headers, cookies: bareResponse.cookies! };
   }
 
   /** Responds to the request of another server. With a `connection`, that server also accepts the WebSockets of methods. */

@@ -2,9 +2,9 @@
  * The HTTP fast path of the net host. It reads small requests directly from the socket and answers them without
  * `node:http`, which costs more than the rest of such a call.
  *
- * It accepts only requests that cannot be read in two ways: one chunk that is exactly one request, with a content
- * length if it has a body, and without repeated headers. For anything else, also for `HEAD`, the connection moves to
- * `node:http`, with the bytes that were read, and stays there.
+ * It accepts only requests that cannot be read in two ways: the head arrives in one chunk, has no repeated header, and
+ * declares the length of the body. The body may follow later. For anything else, the connection moves to `node:http`,
+ * with the bytes that were read, and stays there.
  * Source: {@link https://www.rfc-editor.org/rfc/rfc9112 | RFC 9112}, HTTP/1.1.
  *
  * @module
@@ -13,12 +13,15 @@
 import type { Socket } from "node:net";
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import { isPromise } from "../../../runtime/base/util/async.ts";
+import { andThen, isPromise } from "../../../runtime/base/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/base/http/host.ts";
-import type { AnswerProtocol } from "../../../runtime/base/http/protocol_router.ts";
+import type { FetchProtocol } from "../../../runtime/base/http/protocol_router.ts";
 import { BodyReader, settle, type SettledAnswer } from "../../../runtime/base/http/settled_answer.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
+import { LINGER } from "../../web/bounds.ts";
 import { machineClock } from "../../machine/clock.ts";
 import { latin1 } from "../http_bridge.ts";
+import type { ArrivingBody } from "./arriving_body.ts";
 import { type HeadText, responseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 
@@ -38,14 +41,18 @@ export interface FastPathHost {
   readonly leaving?: boolean;
   /** How long an idle connection is kept, in ms. */
   readonly keepAlive: number;
-  /** Begins a request in an async context of its own. */
-  asOwnRequest<R>(begin: () => R): R;
+  /** Whether the connections have TLS. */
+  readonly secure: boolean;
+  /** Limits how long a connection stays open for bytes that follow a response. */
+  readonly clock: Clock;
   /** Returns the protocol that answers a request. `undefined`: `node:http` must handle the request. */
-  find(head: RequestHead): AnswerProtocol | undefined;
+  find(head: RequestHead): FetchProtocol | undefined;
+  /** Passes a request to its protocol, in an async context of its own. */
+  respond(protocol: FetchProtocol, request: ShortRequest, peer: Peer): SettledAnswer | Promise<SettledAnswer>;
   /** Reports that a protocol or its response failed. Returns the response for a client that has none yet. */
   failed(
     error: unknown,
-    about: { readonly head: RequestHead; readonly protocol: AnswerProtocol },
+    about: { readonly head: RequestHead; readonly protocol: FetchProtocol },
   ): BareAnswer;
 }
 
@@ -67,6 +74,8 @@ export interface FastPathConnection {
 export interface FastPath {
   /** Whether a request is being answered. */
   readonly busy: boolean;
+  /** Whether a part of the latest request's body is missing. */
+  readonly awaitsBody: boolean;
 }
 
 /**
@@ -92,6 +101,12 @@ class ShortRequestReader implements FastPath {
   #request: ShortRequest | undefined;
   /** Bytes that arrived in the meantime. */
   #held: Buffer<ArrayBuffer> | undefined;
+  /** The body that is still arriving, perhaps after its response. */
+  #body: ArrivingBody | undefined;
+  /** Cuts off a client that goes on sending after its response. */
+  #lingering: Timer | undefined;
+  /** Whether the last response has been sent. */
+  #isClosing = false;
 
   constructor(
     connection: FastPathConnection,
@@ -110,7 +125,13 @@ class ShortRequestReader implements FastPath {
     return this.#request !== undefined;
   }
 
+  get awaitsBody(): boolean {
+    return this.#body !== undefined;
+  }
+
   readonly #read = (chunk: Buffer<ArrayBuffer>): void => {
+    if (this.#body !== undefined) return this.#readBody(this.#body, chunk);
+    if (this.#isClosing) return;
     if (this.#request !== undefined) {
       this.#held = this.#held === undefined ? chunk : Buffer.concat([this.#held, chunk]);
       this.#socket.pause();
@@ -118,23 +139,33 @@ class ShortRequestReader implements FastPath {
     }
     const head = shortHead(chunk, this.#head);
     if (head === undefined) return this.#giveUp(chunk);
-    const request = new ShortRequest(head, chunk);
+    const request = new ShortRequest(head, chunk, this.#host.secure);
     const protocol = this.#host.find(request);
     if (protocol === undefined) return this.#giveUp(chunk);
     this.#head = head;
     this.#request = request;
+    // Do not wait for the body. So the protocol can refuse the request first, and applies its own limits to the body.
+    this.#body = request.arriving;
     this.#connection.quiet = 0;
     this.#connection.served++;
     try {
-      const answer = this.#host.asOwnRequest(() => protocol.answer(request, this.#connection.peer));
-      const sent = isPromise(answer)
-        ? answer.then((given) => this.#answer(given, protocol))
-        : this.#answer(answer, protocol);
-      if (sent) sent.catch((error) => this.#fail(error, { head: request, protocol }));
+      const answer = this.#host.respond(protocol, request, this.#connection.peer);
+      if (!isPromise(answer)) return this.#send(answer, protocol);
+      answer.then((given) => this.#send(given, protocol))
+        .catch((error) => this.#fail(error, { head: request, protocol }));
     } catch (error) {
       this.#fail(error, { head: request, protocol });
     }
   };
+
+  #readBody(body: ArrivingBody, chunk: Buffer<ArrayBuffer>): void {
+    const rest = body.add(chunk);
+    if (body.missing > 0) return;
+    this.#body = undefined;
+    if (this.#isClosing) return this.#socket.destroySoon();
+    this.#lingering?.cancel();
+    if (rest.length > 0) this.#read(rest);
+  }
 
   #giveUp(chunk: Buffer): void {
     const socket = this.#socket;
@@ -147,21 +178,18 @@ class ShortRequestReader implements FastPath {
     socket.emit("data", rest === null ? chunk : Buffer.concat([chunk, rest]));
   }
 
-  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: AnswerProtocol }): void {
-    if (this.#socket.writable) void this.#answer(this.#host.failed(error, about), about.protocol);
+  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: FetchProtocol }): void {
+    if (!this.#socket.writable) return;
+    const answer = settle(this.#host.failed(error, about), about.head.method);
+    void andThen(answer, (settled) => this.#send(settled, about.protocol));
   }
 
-  /** Throws or rejects only if nothing was sent. */
-  #answer(answer: BareAnswer, protocol: AnswerProtocol): Promise<void> | void {
-    const settled = settle(answer, this.#request!.method);
-    return isPromise(settled)
-      ? settled.then((given) => this.#send(given, protocol))
-      : this.#send(settled, protocol);
-  }
-
-  #send(answer: SettledAnswer, protocol: AnswerProtocol): void {
+  /** Throws only if nothing was sent. */
+  #send(answer: SettledAnswer, protocol: FetchProtocol): void {
     const { draining, leaving, keepAlive } = this.#host;
-    const isLast = draining || leaving === true || this.#connection.aged === true;
+    // A client whose body was too slow must not keep its connection.
+    const isLast = draining || leaving === true || this.#connection.aged === true || this.#head!.isLast ||
+      answer.status === 408 && this.awaitsBody;
     const head = responseHead(answer, isLast ? undefined : keepAlive);
     const { body, isChunked } = answer;
     if (!(body instanceof BodyReader)) return this.#sendWhole(head, body, isChunked);
@@ -240,17 +268,16 @@ class ShortRequestReader implements FastPath {
     }
   }
 
-  #sent(last: boolean): void {
+  #sent(isLast: boolean): void {
     const socket = this.#socket;
-    // The close that follows is not the client's, and must not abort the request's signal.
-    if (last) socket.off("close", this.#gone);
-    if (last && this.#held === undefined) socket.destroySoon(); // Browsers keep their end of the connection open.
-    else if (last) {
-      // Ignore further requests, but keep reading. Otherwise the close of the connection would go unnoticed.
-      socket.off("data", this.#read);
-      socket.resume();
-      socket.end();
-    } else if (socket.writableNeedDrain) socket.once("drain", () => this.#sent(this.#host.draining));
+    // Closing a socket with unread bytes resets the connection, and the client would lose the response.
+    const isStillSending = this.awaitsBody || isLast && this.#held !== undefined;
+    this.#lingering?.cancel();
+    if (isStillSending) this.#lingering = this.#host.clock.after(LINGER, () => socket.destroy());
+    this.#isClosing = isLast;
+    if (isLast && isStillSending) socket.resume().end();
+    else if (isLast) socket.destroySoon(); // Browsers keep their end of the connection open.
+    else if (socket.writableNeedDrain) socket.once("drain", () => this.#sent(this.#host.draining));
     else this.#next();
   }
 
@@ -269,6 +296,9 @@ class ShortRequestReader implements FastPath {
   };
 
   readonly #gone = (): void => {
-    this.#request?.abort();
+    this.#lingering?.cancel();
+    this.#body?.cutOff();
+    // The close that follows the last response is not the client's.
+    if (!this.#isClosing) this.#request?.abort();
   };
 }

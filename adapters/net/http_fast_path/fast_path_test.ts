@@ -1,6 +1,9 @@
 // test: every runtime
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
+import { Server } from "node:http";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
@@ -8,10 +11,13 @@ import { concat, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { BareAnswer, BareRequest, Host, Protocol } from "../../../runtime/base/http/host.ts";
 import { answerOf } from "../../../runtime/base/http/web_messages.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
+import { LINGER } from "../../web/bounds.ts";
 import { serveNet } from "../net_host.ts";
+import { ShortRequest } from "./short_request.ts";
 
 type Answer = (request: BareRequest) => Promise<BareAnswer> | BareAnswer;
 
@@ -229,6 +235,9 @@ test("node:http gets a request that the fast path passes on before any bytes tha
       },
       fetch: async (request) => new Response(`${await request.text()}!`),
     });
+    const tracer = () => {};
+    subscribe("http.server.request.start", tracer);
+    using _ = { [Symbol.dispose]: () => void unsubscribe("http.server.request.start", tracer) };
     look = () => {
       look = () => {};
       wire.write(post("second"));
@@ -272,17 +281,11 @@ for (
       /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 200 .*input!$/s,
     ],
     [
-      "a request that is the last",
-      `${HEAD}${LENGTH}connection: close\r\n\r\ninput`,
-      /^HTTP\/1\.1 200 .*input!$/s,
-    ],
-    [
       "a header that is there twice",
       `${HEAD}${LENGTH}x-a: 1\r\nX-A: 2\r\n\r\ninput`,
       /^HTTP\/1\.1 200 .*input!$/s,
     ],
     ["two lengths", `${HEAD}${LENGTH}content-length: 6\r\n\r\ninput!`, /^HTTP\/1\.1 400 /],
-    ["no length", `${HEAD}\r\n`, /^HTTP\/1\.1 200 .*\r\n\r\n!$/s],
     ["a length that is none", `${HEAD}content-length: +5\r\n\r\ninput`, /^HTTP\/1\.1 400 /],
     // Bun takes it.
     ["no host", `POST / HTTP/1.1\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 (?:400 |200 .*input!$)/s],
@@ -291,11 +294,7 @@ for (
     ["no HTTP", "POST / HTTQ/1.1\r\n\r\n", /^HTTP\/1\.1 400 /],
     ["an older HTTP", `POST / HTTP/1.0\r\nhost: x\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 200 .*input!$/s],
     ["another method", `REPORT / HTTP/1.1\r\nhost: x\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 200 .*input!$/s],
-    [
-      "a long body",
-      `${HEAD}content-length: 70000\r\n\r\n${"x".repeat(70_000)}`,
-      /^HTTP\/1\.1 200 .*x!$/s,
-    ],
+    ["a long body", `${HEAD}content-length: 100000\r\n\r\n${"x".repeat(100_000)}`, /^HTTP\/1\.1 200 .*x!$/s],
     [
       "a long head",
       `${HEAD}${LENGTH}x-long: ${"y".repeat(66_000)}\r\n\r\ninput`,
@@ -601,8 +600,8 @@ const RESPONSES: Record<string, () => Response> = {
 
 for (const [what, respond] of Object.entries(RESPONSES)) {
   test(`a response with ${what} is written as node:http writes it`, async () => {
-    const answer = (request: BareRequest) =>
-      answerOf(request.url.endsWith("/end") ? new Response("end!", { status: 410 }) : respond());
+    const answer = async (request: BareRequest) =>
+      request.url.endsWith("/end") ? new Response("end!", { status: 410 }) : await respond();
     const written: unknown[] = [];
     // A repeated header moves the connection to node:http.
     for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
@@ -709,4 +708,178 @@ test("a status or a phrase that HTTP cannot carry gets the client an error", asy
     assert.match(received, /^HTTP\/1\.1 500 /);
     assert.ok(!received.includes("secret"), received);
   }
+});
+
+/** Moves a connection to `node:http`, and is no part of what a test compares. */
+const TO_NODE_HTTP = "GET / HTTP/1.1\r\nhost: x\r\nx-a: 1\r\nx-a: 2\r\n\r\n";
+
+/** Returns a request that the fast path takes, whose body may look like another request. */
+function randomRequest(random) {
+  const pick = (...values) => values[Math.floor(random.next() * values.length)];
+  const method = pick("GET", "HEAD", "POST", "POST", "PUT", "PATCH", "DELETE", "OPTIONS");
+  const body = /GET|HEAD/.test(method)
+    ? ""
+    : pick("", "a", "\r\n\r\n", "0\r\n\r\n", "\0\u00ff\u00fc", "GET /smuggled HTTP/1.1\r\nhost: x\r\n\r\n");
+  const headers = [
+    pick("Host: x", "host:x ", "HOST:\tx"),
+    pick(undefined, "X-A: gr\u00fc\u00df", "x-a:", "x-a: a,  b"),
+    pick(undefined, undefined, "Connection: Keep-Alive", "connection: close"),
+    pick(body === "" ? undefined : `content-length:${body.length} `, `Content-Length: ${body.length}`),
+  ].filter(Boolean).map((line) => [random.next(), line]).sort(([a], [b]) => a - b).map(([, line]) => line);
+  const head = `${method} ${pick("/", "/a?b=%20", "//a/../b")} HTTP/1.1\r\n${headers.join("\r\n")}\r\n\r\n`;
+  return { head, sent: head + body };
+}
+
+test("both parsers read a request alike wherever it is split, and a split body stays on the fast path", async () => {
+  const random = seeded(170);
+  let seen = [];
+  let parsers = new Set();
+  await using server = await Wire.to(async (request) => {
+    const { method, path } = request;
+    const headers = [];
+    request.headers.forEach((value, name) => headers.push([name, value]));
+    const body = seen.length % 2 === 0 ? await request.bytes() : await new Response(request.body).bytes();
+    seen.push({ method, path, headers, body: [...body] });
+    parsers.add(request instanceof ShortRequest);
+    return { status: 200, headers: { "x-path": path }, body: "ok" };
+  });
+  const port = Number(server.host.addresses[0].split(":")[1]);
+  async function exchange(...parts) {
+    [seen, parsers] = [[], new Set()];
+    const socket = connect({ port, noDelay: true });
+    let received = "";
+    socket.setEncoding("latin1").on("data", (piece) => received += piece).on("error", () => {});
+    const closed = new Promise((resolve) => socket.on("close", resolve));
+    for (const part of parts) {
+      if (typeof part === "string") await new Promise((resolve) => socket.write(part, "latin1", resolve));
+      else while (!part(received)) await turn();
+      await turn();
+    }
+    await closed;
+    return received.toLowerCase().split(/(?=http\/1\.1 )/).map((response) =>
+      response.replace(/date: [^\r]*/, "").split("\r\n").sort()
+    );
+  }
+  const turn = () => new Promise((resolve) => setImmediate(resolve));
+  const responses = (count) => (received) => received.split("\r\n\r\n").length > count;
+  for (let round = 0; round < 16; round++) {
+    const { head, sent } = randomRequest(random);
+    const end = sent.includes("close") ? "" : "GET /end HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    const expected = (await exchange(TO_NODE_HTTP, responses(1), sent, responses(2), end)).slice(1);
+    const expectedRequests = seen.slice(1);
+    assert.deepEqual([...parsers], [false]);
+    for (let cut = 1; cut <= sent.length; cut++) {
+      const how = JSON.stringify({ sent, cut });
+      const before = round % 2 === 0 ? [] : ["GET / HTTP/1.1\r\nhost: x\r\n\r\n", responses(1)];
+      const count = before.length / 2;
+      const received = await exchange(
+        ...before,
+        sent.slice(0, cut),
+        sent.slice(cut),
+        responses(count + 1),
+        end,
+      );
+      assert.deepEqual(received.slice(count), expected, how);
+      assert.deepEqual(seen.slice(count), expectedRequests, how);
+      if (cut >= head.length) assert.deepEqual([...parsers], [true], how);
+    }
+  }
+});
+
+test("the request after a late body may arrive in one piece with that body's end", async () => {
+  let begun = 0;
+  await using wire = await Wire.to((request) => (begun++, echo(request)));
+  wire.write(post("input").slice(0, -3));
+  await until(() => begun === 1);
+  wire.write(`put${post("next")}`);
+  const received = await wire.until((received) => received.endsWith("next!"));
+  assert.deepEqual(received.match(/\w+!/g), ["input!", "next!"]);
+});
+
+test("the read of a late body fails if its client leaves", async () => {
+  for (const read of [(request) => request.bytes(), (request) => new Response(request.body).bytes()]) {
+    let reading;
+    await using wire = await Wire.to((request) =>
+      reading = read(request).then(() => assert.fail("it is cut"))
+    );
+    wire.write(post("input").slice(0, -3));
+    await until(() => reading !== undefined);
+    wire.socket.destroy();
+    await assert.rejects(reading, /before the request's body was complete/);
+  }
+});
+
+test("a refused body may arrive for a while, and no longer", async () => {
+  const clock = new VirtualClock();
+  await using wire = await Wire.to(() => ({ status: 401, headers: {}, body: "no!" }), { clock });
+  wire.write(post("input").slice(0, -3));
+  await wire.until(whole);
+  wire.write(`put${post("next")}`);
+  await wire.until(whole);
+  await clock.advance(LINGER);
+  wire.write(post("input").slice(0, -3));
+  assert.match(await wire.until(whole), /connection: keep-alive/);
+  await clock.advance(LINGER);
+  await wire.end();
+});
+
+test("a 408 for a late body ends the connection, and no later request is served", async () => {
+  let count = 0;
+  await using wire = await Wire.to(() => (count++, { status: 408, headers: {}, body: "slow!" }));
+  wire.write(post("input").slice(0, -3));
+  assert.match(await wire.until(whole), /connection: close/);
+  await wire.end();
+  wire.write(`put${post("next")}`);
+  await wire.host.drain(new AbortController().signal);
+  assert.equal(count, 1);
+});
+
+test("an application's request passes node:http only while a tracer listens, which may start late", async () => {
+  const listener = () => {};
+  const tracers = [() => {
+    subscribe("http.server.request.start", listener);
+    return () => unsubscribe("http.server.request.start", listener);
+  }, () => {
+    const { emit } = Server.prototype;
+    Server.prototype.emit = function (...args) {
+      return emit.apply(this, args);
+    };
+    return () => delete Server.prototype.emit;
+  }];
+  for (const startTracer of tracers) {
+    for (const hasApp of [true, false]) {
+      const answer = (request) => ({ status: 200, headers: {}, body: `${request instanceof ShortRequest}!` });
+      await using wire = await Wire.serving({ ...protocol(answer), hasApp });
+      wire.write(post(""));
+      assert.match(await wire.until(whole), /true!$/);
+      using _ = { [Symbol.dispose]: startTracer() };
+      wire.write(post(""));
+      assert.ok((await wire.until(whole)).endsWith(`${!hasApp}!`));
+    }
+  }
+});
+
+test("what an application enters in its async context reaches no later request of the connection", async () => {
+  const user = new AsyncLocalStorage();
+  const seen = [];
+  const released = Promise.withResolvers();
+  await using wire = await Wire.serving({
+    name: "test",
+    matches: () => true,
+    async fetch() {
+      seen.push(user.getStore() ?? "nobody");
+      user.enterWith("ann");
+      await released.promise;
+      return new Response(`${seen.length}!`);
+    },
+  });
+  wire.write(post(""));
+  await until(() => seen.length === 1);
+  // This request waits, and then begins in the turn of the first response.
+  await new Promise((resolve) => wire.socket.write(post(""), "latin1", () => setTimeout(resolve, 20)));
+  released.resolve();
+  await wire.until((received) => received.endsWith("2!"));
+  wire.write(post(""));
+  await wire.until(whole);
+  assert.deepEqual(seen, ["nobody", "nobody", "nobody"]);
 });

@@ -28,24 +28,22 @@ export interface HeadText {
 export function responseHead(response: SettledAnswer, keepAlive: number | undefined): HeadText {
   checkHead(response);
   const { status, statusText, headers, isChunked } = response;
-  const headerValue = (wantedName: string): string | undefined =>
-    headers.find(([name]) => name === wantedName)?.[1];
-  const connection = headerValue("connection");
-  const isLast = keepAlive === undefined || connection !== undefined && /\bclose\b/i.test(connection);
   let text = `HTTP/1.1 ${status} ${statusText || (REASON_PHRASES[status] ?? "unknown")}\r\n`;
-  let contentLengthLine = "";
+  let date = dateHeader();
+  let connection: string | undefined;
+  let idleTime = `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
+  let framing = isChunked ? "transfer-encoding: chunked\r\n" : "";
   for (const [name, value] of headers) {
-    if (name === "content-length") contentLengthLine = `${name}: ${value}\r\n`;
-    else if (!(name === "connection" && isLast)) text += `${name}: ${value}\r\n`;
+    const line = `${name}: ${value}\r\n`;
+    if (name === "content-length" || name === "transfer-encoding") framing = line;
+    else if (name === "date") date = line;
+    else if (name === "connection") connection = line;
+    else text += line;
+    if (name === "keep-alive") idleTime = "";
   }
-  if (headerValue("date") === undefined) text += dateHeader();
-  if (isLast) text += "connection: close\r\n";
-  else if (connection === undefined) {
-    text += "connection: keep-alive\r\n";
-    if (headerValue("keep-alive") === undefined) text += `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
-  }
-  if (isChunked && headerValue("transfer-encoding") === undefined) text += "transfer-encoding: chunked\r\n";
-  return { text: `${text}${contentLengthLine}\r\n`, isLast };
+  const isLast = keepAlive === undefined || connection !== undefined && /\bclose\b/i.test(connection);
+  connection = isLast ? "connection: close\r\n" : connection ?? `connection: keep-alive\r\n${idleTime}`;
+  return { text: `${text}${date}${connection}${framing}\r\n`, isLast };
 }
 
 /** @throws {TypeError} If HTTP/1.1 does not allow the status or a header of a response. */

@@ -60,11 +60,11 @@ test("the reader of the body may detach its chunk", async () => {
   assert.equal(text(request.whole), "input");
 });
 
-test("the methods of REST and preflights stay on the fast path, and some need no length", () => {
+test("the methods of REST and preflights stay on the fast path, and need no length", () => {
   for (const method of ["PUT", "PATCH", "DELETE", "OPTIONS"]) {
     assert.equal(read(`${LINE.replace("POST", method)}${HOST}${LENGTH}\r\ninput`)?.method, method);
   }
-  for (const method of ["DELETE", "OPTIONS"]) {
+  for (const method of ["GET", "HEAD", "POST", "DELETE", "OPTIONS"]) {
     assert.equal(read(`${LINE.replace("POST", method)}${HOST}\r\n`)?.method, method);
   }
 });
@@ -75,7 +75,7 @@ test("a head equal to the previous one is not parsed again; one that only starts
   const further = read(`${LINE}${HOST}${LENGTH}X: 1\r\n\r\nother`, first)!;
   assert.equal(further.headers.get("x"), "1");
   assert.equal(read(`${LINE}${HOST}${LENGTH}\r\nothers`, first), undefined);
-  assert.equal(read(`${LINE}${HOST}${LENGTH}\r\ninpu`, first), undefined);
+  assert.equal(read(`${LINE}${HOST}${LENGTH}\r\ninpu`, first), first);
 });
 
 test("a head can be longer than the part that is searched first, up to the limit of node:http", () => {
@@ -84,7 +84,7 @@ test("a head can be longer than the part that is searched first, up to the limit
   assert.equal(read(long(LONGEST_HEAD)), undefined);
 });
 
-test("the fast path does not parse ambiguous, incomplete or longer requests", () => {
+test("the fast path does not parse ambiguous or longer requests, or an incomplete head", () => {
   const one = `${LINE}${HOST}${LENGTH}\r\ninput`;
   const odd: Record<string, string> = {
     "nothing": "",
@@ -95,8 +95,8 @@ test("the fast path does not parse ambiguous, incomplete or longer requests", ()
     "an older HTTP": one.replace("HTTP/1.1", "HTTP/1.0"),
     "a later HTTP": one.replace("HTTP/1.1", "HTTP/1.2"),
     "another method": one.replace("POST", "TRACE"),
-    "a HEAD, whose response has no body": one.replace("POST", "HEAD"),
-    "a PUT without a length": one.replace("POST", "PUT").replace(LENGTH, ""),
+    "a HEAD with a body": one.replace("POST", "HEAD"),
+    "a PUT with a body and no length": one.replace("POST", "PUT").replace(LENGTH, ""),
     "a DELETE with a body and no length": one.replace("POST", "DELETE").replace(LENGTH, ""),
     "an OPTIONS with a body and no length": one.replace("POST", "OPTIONS").replace(LENGTH, ""),
     "a GET with a body": one.replace("POST", "GET"),
@@ -110,7 +110,7 @@ test("the fast path does not parse ambiguous, incomplete or longer requests", ()
     "a path beyond ASCII": one.replace("C?", "\u00fc?"),
     "no host": one.replace(HOST, ""),
     "two hosts": one.replace(HOST, HOST + HOST),
-    "no length": one.replace(LENGTH, ""),
+    "a body and no length": one.replace(LENGTH, ""),
     "two lengths": one.replace(LENGTH, `${LENGTH}content-length: 6\r\n`),
     "the same length twice": one.replace(LENGTH, LENGTH + LENGTH),
     "a list of lengths": one.replace("5\r\n", "5, 5\r\n"),
@@ -125,7 +125,6 @@ test("the fast path does not parse ambiguous, incomplete or longer requests", ()
     "a body in chunks and a length": one.replace(LENGTH, `${LENGTH}Transfer-Encoding: chunked\r\n`),
     "a transfer that is none": one.replace(LENGTH, `${LENGTH}Transfer-Encoding: identity\r\n`),
     "a request that waits to be told to go on": one.replace(LENGTH, `${LENGTH}Expect: 100-continue\r\n`),
-    "a request that is the last": one.replace(LENGTH, `${LENGTH}Connection: close\r\n`),
     "a connection's options": one.replace(LENGTH, `${LENGTH}Connection: keep-alive, close\r\n`),
     "a proxy's connection": one.replace(LENGTH, `${LENGTH}Proxy-Connection: close\r\n`),
     "an upgrade": one.replace(LENGTH, `${LENGTH}Connection: upgrade\r\nUpgrade: h2c\r\n`),
@@ -143,12 +142,11 @@ test("the fast path does not parse ambiguous, incomplete or longer requests", ()
     "one line that ends in LF": one.replace(HOST, "Host: x\n"),
     "an empty line that ends in LF": `${LINE}${HOST}${LENGTH}\ninput`,
     "a line that ends in two CR": one.replace(HOST, "Host: x\r\r\n"),
-    "a body that is not whole": one.slice(0, -1),
     "more than one request": one + one,
     "the start of another request": one + "P",
   };
   for (const [what, sent] of Object.entries(odd)) assert.equal(read(sent), undefined, what);
-  for (let length = 1; length < one.length; length++) {
+  for (let length = 1; length < one.length - "input".length; length++) {
     assert.equal(read(one.slice(0, length)), undefined, `the first ${length} bytes`);
   }
   assert.notEqual(read(one), undefined);
@@ -169,5 +167,6 @@ test("the headers of the previous request are reused for another path, if they a
   const next = read(`GET /bb HTTP/1.1\r\n${HOST}\r\n`, last);
   assert.deepEqual([next.path, next.headers === last.headers], ["/bb", true]);
   assert.equal(read(`GET /a HTTP/1.1\r\n${HOST}A: b\r\n\r\n`, last).headers.get("a"), "b");
-  assert.equal(read(`POST /a HTTP/1.1\r\n${HOST}\r\n`, last), undefined);
+  const post = read(`POST /a HTTP/1.1\r\n${HOST}${LENGTH}\r\ninput`);
+  assert.equal(read(`GET /a HTTP/1.1\r\n${HOST}${LENGTH}\r\ninput`, post), undefined);
 });

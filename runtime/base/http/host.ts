@@ -223,6 +223,12 @@ export interface BareAnswer {
   readonly error?: MuonError | undefined;
 }
 
+/** The response of a web application: a `Response`, or its parts with a body that needs no stream. */
+export interface WebAnswer extends Pick<Response, "status" | "statusText" | "headers"> {
+  /** Response body; `null` if there is none. */
+  readonly body: BareAnswer["body"];
+}
+
 /** A response that a proxy passes on. */
 export interface ProxyAnswer extends BareAnswer {
   /** With the status 101: takes the client's bytes, and returns the server's. Their end closes the connection. */
@@ -245,7 +251,7 @@ export interface Protocol {
    * Handles an HTTP request like `fetch`, but without a web `Request`. For hosts that would have to create one, which
    * costs more than a small call.
    */
-  answer?(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
+  answer?(request: BareRequest, peer: Peer): Promise<BareAnswer | WebAnswer> | BareAnswer;
   /** WebSocket subprotocol for {@link Protocol.socket}. */
   readonly subprotocol?: string;
   /**

@@ -14,8 +14,6 @@ import type { NativeConnection, NativeOptions } from "./native_server.ts";
 export type SocketProtocol = Protocol & Required<Pick<Protocol, "socket" | "subprotocol">>;
 /** A protocol that handles HTTP requests. */
 export type FetchProtocol = Protocol & Required<Pick<Protocol, "fetch">>;
-/** A protocol that can handle HTTP requests without a web `Request`. */
-export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
 
 /** What the port of a site has to know about it. */
 export interface SiteNeeds {

@@ -7,14 +7,8 @@
 
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { type Clock, waitAtMost } from "../system/clock.ts";
-import type { BareAnswer } from "./host.ts";
+import type { BareAnswer, WebAnswer } from "./host.ts";
 import { headerList } from "./response.ts";
-
-/** A bare response, which may have been converted from a web `Response`. */
-export interface WebAnswer extends BareAnswer {
-  /** The reason phrase. @default {the usual phrase of the status, also for `""`} */
-  readonly statusText?: string;
-}
 
 /** A response that is ready to be written: its headers are consistent with its body. */
 export interface SettledAnswer {
@@ -38,14 +32,26 @@ const END_WAIT = { steps: 8, ms: 25 };
 
 type PendingRead = Promise<ReadableStreamReadResult<unknown>>;
 
+/**
+ * Whether this runtime's `Response` sets a content type for a text body, as the standard requires. It is determined on
+ * first use, because Node loads the `Response` class slowly.
+ */
+let runtimeSetsTextType: boolean | undefined;
+
 /** Prepares the response to a request with this HTTP method, by making its headers consistent with its body. */
-export function settle(answer: WebAnswer & { readonly body: Uint8Array }, method: string): SettledAnswer;
+export function settle(answer: BareAnswer & { readonly body: Uint8Array }, method: string): SettledAnswer;
 /**
  * Returns a promise only if the body is a stream. The promise rejects if the first chunk is already available and is
  * neither bytes nor text, so that the client can still get an error response.
  */
-export function settle(answer: WebAnswer, method: string): SettledAnswer | Promise<SettledAnswer>;
-export function settle(answer: WebAnswer, method: string): SettledAnswer | Promise<SettledAnswer> {
+export function settle(
+  answer: BareAnswer | WebAnswer,
+  method: string,
+): SettledAnswer | Promise<SettledAnswer>;
+export function settle(
+  answer: BareAnswer | WebAnswer,
+  method: string,
+): SettledAnswer | Promise<SettledAnswer> {
   const { body } = answer;
   if (typeof body === "string") return settleWith(answer, utf8(body), method);
   if (!(body instanceof ReadableStream)) return settleWith(answer, body, method);
@@ -57,16 +63,33 @@ export function settle(answer: WebAnswer, method: string): SettledAnswer | Promi
   return reader.whole().then((whole) => settleWith(answer, whole ?? reader, method));
 }
 
-function settleWith(answer: WebAnswer, body: SettledAnswer["body"] | null, method: string): SettledAnswer {
-  const { status, statusText = "" } = answer;
+function settleWith(
+  answer: BareAnswer | WebAnswer,
+  body: SettledAnswer["body"] | null,
+  method: string,
+): SettledAnswer {
+  const { status } = answer;
   const headers: [string, string][] = [];
   let length: number | undefined;
   let encoding: string | undefined;
-  for (const header of headerList(answer)) {
-    const name = header[0].toLowerCase();
-    if (name === "content-length") length = /^\s*\d+\s*$/.test(header[1]) ? Number(header[1]) : undefined;
-    else if (name === "transfer-encoding") encoding = header[1];
-    else headers.push(header);
+  let hasType = false;
+  const add = (value: string, name: string): void => {
+    if (name === "content-length") length = /^\s*\d+\s*$/.test(value) ? Number(value) : undefined;
+    else if (name === "transfer-encoding") encoding = value;
+    else headers.push([name, value]);
+    hasType ||= name === "content-type";
+  };
+  const isWeb = "statusText" in answer;
+  // Use `forEach` instead of `for`, because Deno sorts all headers at each step of an iterator.
+  if (isWeb) answer.headers.forEach(add);
+  else for (const [name, value] of headerList(answer)) add(value, name.toLowerCase());
+  // A browser would run a body without a type as a page. Bun adds the type of a text only in its own server, and does not
+  // reveal whether a body was a text.
+  if (
+    isWeb && !hasType && answer.body !== null &&
+    !(runtimeSetsTextType ??= new Response("").headers.has("content-type"))
+  ) {
+    add("text/plain;charset=utf-8", "content-type");
   }
   const hasBody = method !== "HEAD" && allowsBody(status);
   // Do not trust a declared length: Hono copies the headers of a response into the response that replaces it.
@@ -84,7 +107,13 @@ function settleWith(answer: WebAnswer, body: SettledAnswer["body"] | null, metho
   // Put `content-length` last: in Node and Bun, `node:http` corrupts a non-ASCII `content-disposition` that follows it.
   if (length !== undefined) headers.push(["content-length", String(length)]);
   const isChunked = hasBody && length === undefined;
-  return { status, statusText, headers, body: hasBody ? body ?? EMPTY : EMPTY, isChunked };
+  return {
+    status,
+    statusText: isWeb ? answer.statusText : "",
+    headers,
+    body: hasBody ? body ?? EMPTY : EMPTY,
+    isChunked,
+  };
 }
 
 function allowsBody(status: number): boolean {

@@ -5,10 +5,11 @@
  * @module
  */
 
-import type { BareRequest, Peer } from "./host.ts";
-import type { FetchProtocol, SiteProtocol } from "./protocol_router.ts";
+import { andThen } from "../util/async.ts";
+import type { BareAnswer, BareRequest, Peer, WebAnswer } from "./host.ts";
+import type { FetchProtocol } from "./protocol_router.ts";
 import { pathOfUrl } from "./request_path.ts";
-import { settle, type SettledAnswer, type WebAnswer } from "./settled_answer.ts";
+import { settle, type SettledAnswer } from "./settled_answer.ts";
 
 /** A request, with what its host knows about the URL that the client has used. */
 export interface HostRequest extends BareRequest {
@@ -22,36 +23,18 @@ export interface HostRequest extends BareRequest {
 let lastOrigin: { readonly host: string; readonly secure: boolean; readonly origin: string } | undefined;
 
 /**
- * Whether this runtime's `Response` sets a content type for a text body, as the standard requires. It is determined on
- * first use, because Node loads the `Response` class slowly.
- */
-let runtimeSetsTextType: boolean | undefined;
-
-/**
  * Passes a request to a protocol, and returns the response, ready to be sent. A web `Request` is created only if the
  * protocol has no `answer` method.
  */
-export async function respondWithProtocol(
-  protocol: FetchProtocol & SiteProtocol,
+export function respondWithProtocol(
+  protocol: FetchProtocol,
   request: HostRequest,
   peer: Peer,
-): Promise<SettledAnswer> {
-  const response = protocol.answer === undefined
-    ? answerOf(await protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer))
-    : await protocol.answer(request, peer);
-  const { hasApp = protocol.answer === undefined } = protocol;
-  return settle(hasApp ? withDefaultContentType(response) : response, request.method);
-}
-
-/**
- * On Bun, sets `text/plain` for a body without a content type, because a browser would run such a body as a page. Bun
- * adds the type of a text only in its own server, and does not reveal whether a body was a text.
- */
-function withDefaultContentType(answer: WebAnswer): WebAnswer {
-  if (answer.body === null || answer.headers["content-type"] !== undefined) return answer;
-  runtimeSetsTextType ??= new Response("").headers.has("content-type");
-  if (runtimeSetsTextType) return answer;
-  return { ...answer, headers: { ...answer.headers, "content-type": "text/plain;charset=utf-8" } };
+): SettledAnswer | Promise<SettledAnswer> {
+  const answer = protocol.answer === undefined
+    ? protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer)
+    : protocol.answer(request, peer);
+  return andThen<BareAnswer | WebAnswer, SettledAnswer>(answer, (given) => settle(given, request.method));
 }
 
 /** Returns the URL that the client has used. The `url` of a bare request may have another host. */
@@ -106,20 +89,10 @@ export function webRequestOf(request: BareRequest, url: string): Request {
   return webRequest;
 }
 
-/**
- * Converts a web `Response` to a bare response.
- *
- * @param originalBody The body that the response was created with, if it is known. Passing it saves creating and reading a
- *   stream.
- */
-export function answerOf(response: Response, originalBody?: Uint8Array | string): WebAnswer {
-  const headers: Record<string, string> = {};
-  const cookies: string[] = [];
-  // Use `forEach` instead of `for`, because Deno sorts all headers at each step of an iterator.
-  response.headers.forEach((value, name) => {
-    if (name === "set-cookie") cookies.push(value);
-    else headers[name] = value;
-  });
-  const { status, statusText } = response;
-  return { status, statusText, headers, cookies, body: originalBody ?? response.body };
+/** Converts the response of a web application to a bare response. A bare one stays as it is. */
+export function answerOf(answer: BareAnswer | WebAnswer): BareAnswer {
+  if (!("statusText" in answer)) return answer;
+  const { status, headers, body } = answer;
+  const others = [...headers].filter(([name]) => name !== "set-cookie");
+  return { status, headers: Object.fromEntries(others), cookies: headers.getSetCookie(), body };
 }
