@@ -20,13 +20,12 @@ import { BodyReader, settle, type SettledAnswer } from "../../../runtime/base/ht
 import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import { LINGER } from "../../web/bounds.ts";
 import { machineClock } from "../../machine/clock.ts";
-import { latin1 } from "../http_bridge.ts";
 import type { ArrivingBody } from "./arriving_body.ts";
 import { type HeadText, responseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 
 /**
- * Maximum size of a response body that is sent as text together with the headers, in bytes. That needs one write
+ * Maximum size of a response body that is sent together with the headers, in bytes. That needs one write
  * instead of two.
  */
 const SHORT = 4_096;
@@ -212,7 +211,11 @@ class ShortRequestReader implements FastPath {
     } else if (body.length > SHORT) {
       this.#write(lines);
       socket.write(body);
-    } else this.#write(lines + latin1(body));
+    } else {
+      const packet = Buffer.allocUnsafe(lines.length + body.length);
+      packet.set(body, packet.write(lines, "latin1"));
+      socket.write(packet);
+    }
     this.#sent(isLast);
   }
 

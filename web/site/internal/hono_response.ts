@@ -14,8 +14,8 @@ import { isDefaultHeader } from "../../routing/default_headers.ts";
 export interface RespondOptions {
   /** Whether the body may be a page that a user has uploaded. */
   readonly isDownload: boolean;
-  /** Whether the runtime's own server gets the response, and not another server with its own class `Response`. */
-  readonly isNative: boolean;
+  /** Whether another server may get the response. Such a server may have its own class `Response`. */
+  readonly isGuest: boolean;
 }
 
 /**
@@ -25,13 +25,13 @@ export interface RespondOptions {
 export function setHonoResponse(
   context: Context,
   response: BareAnswer,
-  { isDownload, isNative }: RespondOptions,
+  { isDownload, isGuest }: RespondOptions,
 ): Response {
   const { status } = response;
   const body = response.body as BodyInit | null;
   // Fill the headers of the response itself where that is safe, because Deno is slow at copying a `Headers`. The
   // `Response` of @hono/node-server 1 needs a complete `Headers` at its creation, or it forgets later changes.
-  const nativeResponse = isNative ? new Response(body, { status }) : undefined;
+  const nativeResponse = isGuest ? undefined : new Response(body, { status });
   const headers = nativeResponse?.headers ?? new Headers();
   // Copy the headers of `context.res`. `context.newResponse` would save one `Response`, but before Hono 4.8 its headers
   // differ from those of `context.res`.

@@ -53,6 +53,8 @@ export interface SiteRequestContext extends DispatchContext {
 export interface AppRequest {
   /** The request that the first middleware gets. */
   readonly request: Request;
+  /** Whether a port of muon has read the request. @default {false} */
+  readonly isAtPort?: boolean;
   /** The middleware view, if `request` differs from what the client has sent, as for a WebSocket. */
   readonly middlewareView: MiddlewareView | undefined;
   readonly requestContext: SiteRequestContext;
@@ -189,7 +191,7 @@ export class LastHandler implements HonoDispatch {
       : dispatchedResponse;
     const response = setHonoResponse(context, shownResponse, {
       isDownload: calledMethod?.download !== undefined,
-      isNative: requestContext.connection !== undefined,
+      isGuest: requestContext.connection === undefined && !this.appRequest.isAtPort,
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
     if (calledMethod?.download !== undefined && dispatchedResponse.error === undefined) {

@@ -143,6 +143,7 @@ export class MiddlewareRunner {
     const handler = new LastHandler(this.#options, {
       checks,
       request,
+      isAtPort: !isWebRequest(original),
       middlewareView: view,
       requestContext,
       routeAt,
