@@ -8,17 +8,19 @@ import { test } from "node:test";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../support/processes.ts";
 
-test("with OTEL_DENO, the method of a native site is below the span of its own request", async () => {
+/** Starts the site and its collector. */
+async function tracedSite(stack, server) {
   const spans = [];
   const collector = createServer(async (request, response) => {
     const { resourceSpans = [] } = await json(request);
     spans.push(...resourceSpans.flatMap(({ scopeSpans }) => scopeSpans).flatMap(({ spans }) => spans));
     response.end("{}");
   }).listen(0, "127.0.0.1");
-  using _ = { [Symbol.dispose]: () => collector.close() };
+  stack.defer(() => void collector.close());
   await once(collector, "listening");
-  await using program = spawnOn("deno", "tests/fixtures/traced_site.ts", {
+  const program = spawnOn("deno", "tests/fixtures/traced_site.ts", {
     env: {
+      SERVER: server,
       OTEL_DENO: "true",
       OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${collector.address().port}`,
       OTEL_EXPORTER_OTLP_PROTOCOL: "http/json",
@@ -26,7 +28,20 @@ test("with OTEL_DENO, the method of a native site is below the span of its own r
       no_proxy: "127.0.0.1",
     },
   });
-  const [, site] = await program.ready(/site (\S+)/);
+  const [, site] = await stack.use(program).ready(/site (\S+)/);
+  return { site, spans };
+}
+
+test("with OTEL_DENO, the request of an application on muon's server has a span", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { site, spans } = await tracedSite(stack, "muon");
+  await (await fetch(`http://${site}/trace`)).json();
+  await until(() => spans.some(({ name }) => name === "GET"));
+});
+
+test("with OTEL_DENO, the method of a native site is below the span of its own request", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { site, spans } = await tracedSite(stack, "native");
   for (const count of [2, 4]) {
     const trace = await (await fetch(`http://${site}/trace`)).json();
     await until(() => spans.length >= count);
