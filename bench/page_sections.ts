@@ -137,7 +137,7 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 const rest: Table = {
   text:
     `Browsers' requests from a proxy, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
-All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. The default server then uses \`node:http\`, for tracers. On Node, \`server: "native"\` has no effect.
+All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. No tracer runs. On Node, \`server: "native"\` has no effect.
 oRPC has no deadline or overload control, and its responses lose \`X-Request-Id\`.`,
   head: "the server's CPU for a request, µs",
   rows: [
