@@ -102,7 +102,7 @@ function checkDepth(bytes: Uint8Array, maxDepth: number): void {
   for (let i = 0; i < length; i++) {
     switch (bytes[i]) {
       case 0x22: // a string, whose brackets do not count
-        for (i++; i < length && bytes[i] !== 0x22; i++) if (bytes[i] === 0x5c) i++;
+        i = endOfString(bytes, i + 1);
         break;
       case 0x5b:
       case 0x7b:
@@ -118,5 +118,22 @@ function checkDepth(bytes: Uint8Array, maxDepth: number): void {
       case 0x7d:
         depth--;
     }
+  }
+}
+
+/** Returns the position of the quote that ends a string whose content begins at `start`, or else the length. */
+function endOfString(bytes: Uint8Array, start: number): number {
+  for (let i = start;;) {
+    // A loop is faster for a short string, and the runtime's search many times faster for a long one.
+    for (const end = Math.min(i + 64, bytes.length); i < end; i++) {
+      if (bytes[i] === 0x22) return i;
+      if (bytes[i] === 0x5c) i++;
+    }
+    const quote = bytes.indexOf(0x22, i);
+    if (quote < 0) return bytes.length;
+    let backslashes = 0;
+    while (quote - backslashes > i && bytes[quote - backslashes - 1] === 0x5c) backslashes++;
+    if (backslashes % 2 === 0) return quote;
+    i = quote + 1;
   }
 }

@@ -5,6 +5,7 @@ import { runInNewContext } from "node:vm";
 import { nested, testCodec } from "../../testing/conformance/codec.ts";
 import { text, utf8 } from "../base/util/bytes.ts";
 import { MuonError } from "../base/model/errors.ts";
+import { below, seeded } from "../base/system/random.ts";
 import { json } from "./json.ts";
 
 testCodec({ name: "json", create: () => json() });
@@ -145,6 +146,22 @@ describe("json", () => {
   test("brackets in strings do not count as depth", () => {
     const value = { text: `${"[{".repeat(200)}\\"`, after: `\\\\"${"[".repeat(100)}` };
     assert.deepEqual(marshal.decode(marshal.encode(value)), value);
+  });
+
+  test("the depth is counted exactly behind strings of any length, with any escapes", () => {
+    const random = seeded(1);
+    const shallow = json({ maxDepth: 2 }).bind();
+    const part = () =>
+      ["x", "[", "]", "\\", '"', "\n"][below(random, 6)].repeat(below(random, below(random, 2) ? 4 : 90));
+    for (let round = 0; round < 3_000; round++) {
+      const content = Array.from({ length: below(random, 6) }, part).join("");
+      assert.deepEqual(shallow.decode(utf8(JSON.stringify([content, [content]]))), [content, [content]]);
+      assert.throws(() => shallow.decode(utf8(JSON.stringify([content, [[]], content]))), /deeper than 2/);
+    }
+    assert.throws(
+      () => shallow.decode(utf8(`["${"x".repeat(100)}[[[`)),
+      (error) => !/deeper/.test(error.message),
+    );
   });
 
   test("a key __proto__ pollutes nothing", () => {
