@@ -109,5 +109,8 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
 
 /** Returns the error with which the read of a body fails if its client has left. */
 export function cutOffError(): TypeError {
-  return new TypeError("The client went before the request's body was complete");
+  // The code is that of `node:http`, by which programs tell a client that has left from a bug.
+  return Object.assign(new TypeError("The client went before the request's body was complete"), {
+    code: "ECONNRESET",
+  });
 }

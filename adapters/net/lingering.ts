@@ -25,11 +25,15 @@ export function lingerAfter(response: ServerResponse, clock: Clock): void {
     socket.destroySoon = () => void socket.end();
     setImmediate(() => socket.destroySoon = destroySoon);
     const timer = clock.after(LINGER, () => socket.destroy());
-    const cancelTimer = () => timer.cancel();
-    socket.once("close", cancelTimer);
+    const onClose = (): void => {
+      timer.cancel();
+      // `node:http` has forgotten the request, so a reader of its body would wait forever.
+      if (!message.complete) message.destroy();
+    };
+    socket.once("close", onClose);
     message.once("end", () => {
-      cancelTimer();
-      socket.off("close", cancelTimer);
+      timer.cancel();
+      socket.off("close", onClose);
       if (socket.writableEnded) destroySoon.call(socket);
     });
   });

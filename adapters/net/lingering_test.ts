@@ -80,6 +80,17 @@ test("a body that is read after its response arrives whole", async () => {
   assert.equal((await body).length, LARGE);
 });
 
+test("the read of a body fails if its client leaves after the response, with either parser", async () => {
+  for (const size of [LARGE, 10]) {
+    await using host = await serveNet({}, { clock: new VirtualClock() });
+    using client = upload(host, 202, "keep-alive", size);
+    await responseOn(client.socket);
+    const body = client.requests[0].bytes();
+    client.socket.destroy();
+    await assert.rejects(body, { code: "ECONNRESET" });
+  }
+});
+
 test(
   "on Deno, the memory does not grow with a refused body",
   ifApplicable(async () => {

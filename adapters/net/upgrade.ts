@@ -183,7 +183,7 @@ async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, 
 }): Promise<void> {
   const { PassThrough, promises: { pipeline } } = process.getBuiltinModule("node:stream");
   const input = new PassThrough();
-  const request = new NodeRequest(message);
+  const request = new NodeRequest(message, "encrypted" in socket);
   const closeController = new AbortController();
   socket.once("close", () => {
     request.abort();

@@ -506,6 +506,21 @@ test("the fast path serves requests over TLS, too", async () => {
   socket.destroy();
 });
 
+test("a request over TLS is secure, also one for a WebSocket", async () => {
+  await using host = await serveNet({ tls: { cert: SERVER_CERT, key: SERVER_KEY } });
+  const answer = (request) => ({ status: 400, headers: { "x-secure": `${request.secure}` }, body: null });
+  host.mount({ ...protocol(answer), upgrade: answer });
+  const port = Number(host.addresses[0]!.split(":")[1]);
+  for (const more of ["", "x-a: 1\r\nx-a: 2\r\n", "connection: upgrade\r\nupgrade: websocket\r\n"]) {
+    const socket = connectTls({ host: "127.0.0.1", port, ca: CA_CERT });
+    await once(socket, "secureConnect");
+    socket.write(`GET / HTTP/1.1\r\nhost: x\r\n${more}\r\n`);
+    const [received] = await once(socket, "data");
+    socket.destroy();
+    assert.match(`${received}`, /x-secure: true/, more);
+  }
+});
+
 test("connections on which no request arrives are closed, others are not", async () => {
   const clock = new VirtualClock();
   let go: (() => void) | undefined = undefined as (() => void) | undefined;
