@@ -216,9 +216,9 @@ export class NetHttp1 {
   }
 }
 
-/** Whether a web application responds to the requests of a protocol. */
+/** Whether a web application, or other code that takes a `Request`, responds to the requests of a protocol. */
 function isApp({ hasApp, answer }: SiteProtocol): boolean {
-  return hasApp ?? answer === undefined;
+  return hasApp === true || answer === undefined;
 }
 
 /**

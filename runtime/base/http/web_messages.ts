@@ -7,7 +7,7 @@
 
 import { andThen } from "../util/async.ts";
 import type { BareAnswer, BareRequest, Peer, WebAnswer } from "./host.ts";
-import type { FetchProtocol } from "./protocol_router.ts";
+import type { FetchProtocol, SiteProtocol } from "./protocol_router.ts";
 import { pathOfUrl } from "./request_path.ts";
 import { settle, type SettledAnswer } from "./settled_answer.ts";
 
@@ -27,14 +27,18 @@ let lastOrigin: { readonly host: string; readonly secure: boolean; readonly orig
  * protocol has no `answer` method.
  */
 export function respondWithProtocol(
-  protocol: FetchProtocol,
+  protocol: FetchProtocol & SiteProtocol,
   request: HostRequest,
   peer: Peer,
 ): SettledAnswer | Promise<SettledAnswer> {
   const answer = protocol.answer === undefined
     ? protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer)
     : protocol.answer(request, peer);
-  return andThen<BareAnswer | WebAnswer, SettledAnswer>(answer, (given) => settle(given, request.method));
+  // Only the response of an application gets a default content type, and not what a proxy passes on.
+  return andThen<BareAnswer | WebAnswer, SettledAnswer>(
+    answer,
+    (given) => settle(protocol.hasApp === false ? answerOf(given) : given, request.method),
+  );
 }
 
 /** Returns the URL that the client has used. The `url` of a bare request may have another host. */
