@@ -189,11 +189,14 @@ function cell(row: Row, { question, result: all }: Answer, runtime: Runtime): st
 function conditions(answers: readonly Answer[]): string[] {
   const results = answers.flatMap(({ result }) => Object.values(result));
   const list = (values: readonly string[], between = ", ") => [...new Set(values)].sort().join(between);
-  const versions = results.flatMap(({ versions }) => Object.entries(versions).map((pair) => pair.join(" ")));
+  const pairs = results.flatMap(({ versions }) => Object.entries(versions));
+  const versions = [...Map.groupBy(pairs, ([name]) => name)]
+    .map(([name, ofName]) => `${name} ${list(ofName.map(([, version]) => version), " and ")}`);
+  const days = [...new Set(results.map(({ date }) => date.slice(0, 10)))].sort();
   const hasSingleRounds = results.some(({ rounds }) => rounds === 1);
   return [
     `Machine: ${list(results.map(({ machine }) => machine), "; ")}. Servers run on the same machine.`,
-    `Measured on ${list(results.map(({ date }) => date.slice(0, 10)))}.`,
+    days.length > 1 ? `Measured between ${days[0]} and ${days.at(-1)}.` : `Measured on ${days[0]}.`,
     ...hasSingleRounds ? ["† This benchmark takes minutes, so its figure is from one round."] : [],
     `Versions: ${list(versions)}.`,
   ];
