@@ -16,6 +16,7 @@ import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { LINGER } from "../../web/bounds.ts";
+import { watchForTracers } from "../http_tracers.ts";
 import { serveNet } from "../net_host.ts";
 import { ShortRequest } from "./short_request.ts";
 
@@ -897,4 +898,38 @@ test("what an application enters in its async context reaches no later request o
   wire.write(post(""));
   await wire.until(whole);
   assert.deepEqual(seen, ["nobody", "nobody", "nobody"]);
+});
+
+test("what a client sends behind its last request is read and not served, for a while", async () => {
+  const clock = new VirtualClock();
+  const released = Promise.withResolvers();
+  const requests = [];
+  await using wire = await Wire.to((request) => {
+    requests.push(request);
+    return released.promise;
+  }, { clock });
+  const send = (bytes) => new Promise((resolve) => wire.socket.write(new Uint8Array(bytes), resolve));
+  wire.write("GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+  await until(() => requests.length === 1);
+  wire.write(post("next"));
+  // Another connection's round trip comes after those bytes.
+  await using other = await Wire.to(echo);
+  for (let round = 0; round < 3; round++) {
+    other.write(post(""));
+    await other.until(whole);
+  }
+  released.resolve({ status: 200, headers: {}, body: "last!" });
+  await wire.until(whole);
+  assert.ifError(await send(12_000_000));
+  await clock.advance(LINGER);
+  await until(async () => Boolean(await send(1)));
+  assert.equal(requests.length, 1);
+});
+
+test("a second listener for the requests of node:http counts as a tracer", () => {
+  const server = new Server(() => {});
+  const hasTracer = watchForTracers(server);
+  assert.equal(hasTracer(), false);
+  server.on("request", () => {});
+  assert.equal(hasTracer(), true);
 });
