@@ -399,7 +399,7 @@ function explainRequest(input: unknown): ExplainRequest {
 
 /** @throws {MuonError} `invalid_argument`, if it is no {@link RecentRequest}. */
 function recentRequest(input: unknown): RecentRequest {
-  const { what, trace, latest, follow, interval, payloads } = (input ?? {}) as RecentRequest;
+  const { what, trace, search, latest, follow, interval, payloads } = (input ?? {}) as RecentRequest;
   const isKind = (kind: unknown) => kind === "calls" || kind === "spans" || kind === "lines";
   if (what !== undefined && !(Array.isArray(what) && what.every(isKind))) {
     throw ownError("invalid_argument", 'what must be a list of "calls", "spans" and "lines"');
@@ -407,13 +407,16 @@ function recentRequest(input: unknown): RecentRequest {
   if (trace !== undefined && typeof trace !== "string") {
     throw ownError("invalid_argument", "trace must be the id of a trace");
   }
+  if (search !== undefined && !(Number.isInteger(search?.limit) && search.limit >= 0)) {
+    throw ownError("invalid_argument", "search must have a limit, a whole number from 0");
+  }
   if (latest !== undefined && !(Number.isInteger(latest) && latest >= 0)) {
     throw ownError("invalid_argument", "latest must be a whole number from 0");
   }
   if (interval !== undefined && !(interval >= 10 && interval <= 60_000)) {
     throw ownError("invalid_argument", "interval must be 10 to 60000 ms");
   }
-  return { what, trace, latest, follow: follow === true, interval, payloads: payloads === true };
+  return { what, trace, search, latest, follow: follow === true, interval, payloads: payloads === true };
 }
 
 function stats(

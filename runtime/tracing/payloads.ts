@@ -30,6 +30,8 @@ interface CallPayload extends Readonly<Record<"input" | "output", PayloadText>> 
 export class Payloads implements PayloadRecorder {
   /** The payloads by the id of their span, oldest first. */
   readonly #payloadsBySpan = new Map<string, CallPayload>();
+  /** The payloads of the latest failed and slow calls, which other calls do not displace. */
+  readonly #retainedBySpan = new Map<string, CallPayload>();
 
   tap(codec: ValueCodec, endpoint: string): PayloadTap {
     const payloadTexts = emptyPayloadTexts();
@@ -61,22 +63,33 @@ export class Payloads implements PayloadRecorder {
     if (payloadTexts !== undefined) payloadTexts.account = id.slice(0, MAX_ACCOUNT_LENGTH);
   }
 
-  /** Adds the payloads to the spans in a stream of `Debug.Recent`. */
+  /** Keeps the payload of a failed or slow call until `capacity` later payloads have been retained. */
+  retain({ id = "" }: Span, capacity: number): void {
+    const payloadTexts = this.#payloadsBySpan.get(id);
+    if (payloadTexts === undefined) return;
+    this.#retainedBySpan.set(id, payloadTexts);
+    if (this.#retainedBySpan.size > capacity) {
+      this.#retainedBySpan.delete(this.#retainedBySpan.keys().next().value!);
+    }
+  }
+
+  /** Adds the payloads to the calls and spans in a stream of `Debug.Recent`. */
   async *addedTo(recent: AsyncIterable<Recent>): AsyncGenerator<Recent, void> {
-    for await (const { spans, ...others } of recent) {
-      for (let offset = 0; offset < spans.length; offset += MAX_SPANS_PER_ITEM) {
-        yield {
-          calls: [],
-          lines: [],
-          spans: spans.slice(offset, offset + MAX_SPANS_PER_ITEM).map((span) => this.#withPayload(span)),
-        };
+    for await (const item of recent) {
+      const emptyItem = { calls: [], spans: [], lines: [] };
+      for (const kind of ["calls", "spans"] as const) {
+        for (let offset = 0; offset < item[kind].length; offset += MAX_SPANS_PER_ITEM) {
+          const batch = item[kind].slice(offset, offset + MAX_SPANS_PER_ITEM);
+          yield { ...emptyItem, [kind]: batch.map((span) => this.#withPayload(span)) };
+        }
       }
-      yield { ...others, spans: [] };
+      yield { ...item, calls: [], spans: [] };
     }
   }
 
   #withPayload(span: Span): Span {
-    const payloadTexts = this.#payloadsBySpan.get(span.id ?? "");
+    const { id = "" } = span;
+    const payloadTexts = this.#payloadsBySpan.get(id) ?? this.#retainedBySpan.get(id);
     if (payloadTexts === undefined) return span;
     const { input, output, account } = payloadTexts;
     return {

@@ -24,6 +24,7 @@ import { jsonLine, type Logger, type LogLine, messageText } from "../base/log/lo
 import { hasTelemetry } from "../base/system/packages.ts";
 import type { System } from "../base/system/platform.ts";
 import { redact, stackOf } from "../base/log/redact.ts";
+import { matchesSearch, searchSpans } from "../base/model/span_search.ts";
 import { untilAborted } from "../base/util/async.ts";
 import { toHex } from "../base/util/bytes.ts";
 import { RingBuffer } from "../base/util/ring.ts";
@@ -194,7 +195,10 @@ export class Recorder implements SpanRecorder {
   /** Stores a span that has ended, in this process or in a service on the edge. */
   add(span: Span): void {
     if (span.id !== undefined) this.#ringBuffers.spans.add(span);
-    if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) this.#ringBuffers.calls.add(span);
+    if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) {
+      this.#ringBuffers.calls.add(span);
+      this.payloads?.retain(span, CAPACITY.calls);
+    }
     this.#wakeWaitingStreams();
   }
 
@@ -249,6 +253,7 @@ export class Recorder implements SpanRecorder {
     {
       what = ["calls", "spans", "lines"],
       trace,
+      search,
       latest = Infinity,
       follow = false,
       interval = DEFAULT_INTERVAL,
@@ -273,13 +278,19 @@ export class Recorder implements SpanRecorder {
     };
     const belongsToTrace = (item: Span | RecordedLine | RecordedRequest) =>
       trace === undefined || item.trace === trace;
+    const selectSpans = (stored: readonly (Span | EndedSpan)[]): readonly Span[] => {
+      if (search === undefined) return stored.map(toSpan).filter(belongsToTrace);
+      // Filter before the parts are combined, because a page repeats its search. A span in parts has not failed.
+      const matching = stored.filter((span) => matchesSearch("begun" in span ? span.begun : span, search));
+      return searchSpans(matching.map(toSpan).filter(belongsToTrace), search).flat();
+    };
     let isFirst = true;
     for (;;) {
       this.#whenChanged ??= Promise.withResolvers();
       const { promise } = this.#whenChanged;
       const newRecords = {
-        calls: takeNewRecords("calls", calls).filter(belongsToTrace),
-        spans: takeNewRecords("spans", spans).map(toSpan).filter(belongsToTrace),
+        calls: selectSpans(takeNewRecords("calls", calls)),
+        spans: selectSpans(takeNewRecords("spans", spans)),
         lines: takeNewRecords("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(
           belongsToTrace,
         ),

@@ -11,10 +11,13 @@ import type { BareRequest, Peer } from "../base/http/host.ts";
 import { hasTelemetry } from "../base/system/packages.ts";
 import type { System } from "../base/system/platform.ts";
 import { pathOfUrl } from "../base/http/request_path.ts";
+import { redact } from "../base/log/redact.ts";
 import { toHex } from "../base/util/bytes.ts";
 
 /** The maximum length of each recorded string, in characters. */
 const MAX_TEXT_LENGTH = 200;
+/** The maximum length of an error's message, whose end often names the cure. */
+const MAX_ERROR_LENGTH = 500;
 
 /** The details that the site's entry point finds out while it handles a request. */
 type RequestDetails = { -readonly [K in "service" | "member" | "account" | "trace"]?: RecordedRequest[K] };
@@ -38,7 +41,7 @@ export class RequestRecorder {
   /**
    * Records a request while `respond` handles it.
    *
-   * @param how `peer` must belong to this request alone. `statusOf` returns the HTTP status of the result.
+   * @param how `peer` must belong to this request alone. `statusOf` returns the HTTP status of the result. If the result has an `error`, its message is recorded.
    */
   async around<T>(
     request: Pick<BareRequest, "method" | "url" | "path">,
@@ -54,9 +57,11 @@ export class RequestRecorder {
     const details: RequestDetails = {};
     this.#detailsByPeer.set(peer, details);
     let status = 500;
+    let errorMessage: unknown;
     try {
       const result = await respond();
       status = statusOf(result);
+      errorMessage = Object(result).error?.detail;
       return result;
     } finally {
       this.#onRecorded({
@@ -67,6 +72,7 @@ export class RequestRecorder {
         path,
         status,
         ...details,
+        ...typeof errorMessage === "string" && { error: truncate(redact(errorMessage), MAX_ERROR_LENGTH) },
       });
     }
   }
@@ -106,6 +112,6 @@ export class RequestRecorder {
   }
 }
 
-function truncate(text: string): string {
-  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH - 1)}…` : text;
+function truncate(text: string, maxLength = MAX_TEXT_LENGTH): string {
+  return text.length > maxLength ? `${text.slice(0, maxLength - 1)}…` : text;
 }

@@ -56,7 +56,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
       await clock.advance(1_000);
       return isDone();
     });
-  await advanceUntil(() => monitor.logs.find({}).count > 0);
+  await advanceUntil(() => monitor.archive.logs.find({}).count > 0);
   // The first polls load modules in real time, so they end late, and the next one follows sooner than in a second.
   await advanceUntil(() => updates.length > 2 && updates.at(-1)!.time - updates.at(-3)!.time === 2_000);
   await assert.rejects(orders.call("orders", "Orders.List"), { detail: "Failed query" });
@@ -68,7 +68,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
     assert.equal(spans().find(({ kind }) => kind === side)?.detail, "Failed query; caused by: no such table");
   }
   assert.deepEqual(updates.flatMap(({ points }) => points?.["orders events"] ?? []), [1, 1, null, null]);
-  const failure = monitor.logs.find({}).lines.find(({ message }) => message === "call failed");
+  const failure = monitor.archive.logs.find({}).lines.find(({ message }) => message === "call failed");
   assert.match(failure!.fields, /^error\.cause\.message=no such table\n(?:.*\n)*error\.stack=/m);
 
   lines.length = 0;

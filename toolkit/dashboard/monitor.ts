@@ -24,18 +24,18 @@ import { isAlive, type NodeResponse, recordWithOnlyNode } from "../cli/nodes.ts"
 import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import type { CommandLineWithTimeout } from "../inspect/describe_record.ts";
+import { Archive } from "./internal/archive.ts";
 import { letterCountOf } from "./internal/dead_letters.ts";
 import { ServiceDescriptionCache } from "./internal/descriptions.ts";
+import { GoneServices } from "./internal/gone_services.ts";
 import { LiveFindings } from "./internal/live_findings.ts";
-import { LogStore } from "./internal/logs.ts";
+import { printable } from "./internal/log_fields.ts";
 import type { LetterCount, Point, ServiceView, Trace, Update } from "./internal/model.ts";
-import { PayloadStore } from "./internal/payloads.ts";
 import { HISTORY_POINTS, PointAggregator } from "./internal/rates.ts";
-import { readSpans, RecordingStreams } from "./internal/recordings.ts";
+import { RecordingStreams } from "./internal/recordings.ts";
 import { RequestStore } from "./requests.ts";
 import { type EndpointCounts, type NodeStatistics, readStats } from "./stats.ts";
 import { sampleNodes } from "./internal/targets.ts";
-import { TraceStore } from "./internal/traces.ts";
 import { sumCounts, TrafficAggregator } from "./internal/traffic.ts";
 import { nodeViewsOf, serviceViewsOf, shortIdsByNodeOf } from "./internal/views.ts";
 
@@ -70,8 +70,8 @@ const IDLE_STOP_DELAY = 3_000;
 export class MeshMonitor implements AsyncDisposable {
   /** The input and output types of the services. */
   readonly descriptions: ServiceDescriptionCache;
-  /** The inputs and outputs of the latest calls. */
-  readonly payloads: PayloadStore = new PayloadStore();
+  /** The calls, payloads and log lines that the monitor and the nodes still know. */
+  readonly archive: Archive;
   /** The latest HTTP requests of the site. */
   readonly requests: RequestStore;
   readonly #line: CommandLineWithTimeout;
@@ -79,15 +79,13 @@ export class MeshMonitor implements AsyncDisposable {
   /** The latest value of each field of {@link Update} that was sent to the pages, and its JSON text. */
   #sentFields = new Map<string, { readonly part: unknown; readonly text: string }>();
   #pointHistory: Readonly<Record<string, Point>>[] = [];
-  /** When the last poll ended, in ms on the monotonic clock. 0 before the first poll. */
+  /** When the last poll ended, in ms on the monotonic clock. */
   #lastPolledAt = 0;
-  #logs = new LogStore();
+  /** How often the nodes have been polled since the first page was opened. */
+  #pollCount = 0;
   #deadLetters: { readonly size: number; readonly view?: LetterCount } = { size: 0 };
   /** The counts of waiting events, and the time (`stale`) at which to count them again. */
-  #backlog: { readonly view: Required<Update>["backlog"]; readonly stale: number } = {
-    view: NO_BACKLOG,
-    stale: 0,
-  };
+  #backlog: { readonly view?: Update["backlog"]; readonly stale: number } = { stale: 0 };
   /** The latest reads of the dead letters and of the backlog. A read may still be in progress, or may have failed. */
   #latestReads: { deadLetters: Promise<LetterList>; backlog: Promise<Backlog> } = {
     deadLetters: Promise.resolve({ latest: [], topics: [] }),
@@ -103,7 +101,9 @@ export class MeshMonitor implements AsyncDisposable {
   #services: readonly ServiceView[] = [];
   #pointAggregator = new PointAggregator();
   #trafficAggregator = new TrafficAggregator();
-  #traceStore = new TraceStore();
+  readonly #goneServices = new GoneServices();
+  /** Ends the pause between two polls early. */
+  #pauseController = new AbortController();
   #stopController: AbortController | undefined;
   #idleStopTimer: Timer | undefined;
   /** Whether a page is open, or was open a moment ago. */
@@ -120,6 +120,7 @@ export class MeshMonitor implements AsyncDisposable {
     this.#line = line as CommandLineWithTimeout;
     this.#liveFindings = new LiveFindings(line.system.clock);
     this.descriptions = new ServiceDescriptionCache(line);
+    this.archive = new Archive(line, () => this.#records);
   }
 
   /**
@@ -129,8 +130,11 @@ export class MeshMonitor implements AsyncDisposable {
    */
   listen(listener: (update: string) => void): Disposable {
     this.#idleStopTimer?.cancel();
-    if (this.#stopController === undefined) this.#startPolling();
-    if (!this.#isWatched) this.#resetCounters();
+    this.followRegistry();
+    if (!this.#isWatched) {
+      this.#resetCounters();
+      this.#pauseController.abort();
+    }
     this.#isWatched = true;
     if (this.#sentFields.size > 0) listener(this.#fullUpdateJson());
     this.#listeners.add(listener);
@@ -139,10 +143,7 @@ export class MeshMonitor implements AsyncDisposable {
         this.#listeners.delete(listener);
         if (this.#listeners.size > 0) return;
         this.#idleStopTimer?.cancel();
-        this.#idleStopTimer = this.#line.system.clock.after(IDLE_STOP_DELAY, () => {
-          this.#isWatched = false;
-          if (!this.#recordsAlways) this.#stopPolling();
-        });
+        this.#idleStopTimer = this.#line.system.clock.after(IDLE_STOP_DELAY, () => this.#isWatched = false);
       },
     };
   }
@@ -150,27 +151,28 @@ export class MeshMonitor implements AsyncDisposable {
   /** Collects the nodes' recordings also while no page is open, so that they outlast the restarts under `muon dev`. */
   recordAlways(): void {
     this.#recordsAlways = true;
+    this.followRegistry();
+  }
+
+  /** Follows the registry from now on, also while no page is open, so that a later page sees which services have left. */
+  followRegistry(): void {
     if (this.#stopController === undefined) this.#startPolling();
   }
 
   /** The latest log lines. */
-  get logs(): LogStore {
-    return this.#logs;
+  get logs(): Archive["logs"] {
+    return this.archive.logs;
+  }
+
+  /** The inputs and outputs of the latest calls. */
+  get payloads(): Archive["payloads"] {
+    return this.archive.payloads;
   }
 
   /** Returns all that this monitor and the nodes still know of a trace, or `null` if that is nothing. */
   async readTrace(id: string, signal: AbortSignal): Promise<Trace | null> {
-    const found = new TraceStore();
-    for (const span of this.#traceStore.find(id)?.spans ?? []) found.add(id, span);
-    await readSpans(this.#line, this.#records, {
-      trace: id,
-      signal,
-      to: {
-        span: (trace, span) => found.add(trace, span),
-        payload: (span, payload) => this.payloads.add(span, payload),
-      },
-    });
-    return found.find(id);
+    const trace = await this.archive.readTrace(id, signal);
+    return trace.spans.length > 0 ? trace : null;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -197,32 +199,32 @@ export class MeshMonitor implements AsyncDisposable {
   #stopPolling(): void {
     this.#stopController?.abort();
     this.#stopController = undefined;
+    this.#pauseController.abort();
   }
 
   async #pollUntilStopped(signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
-    // Discard the recordings, because the new streams send them again.
-    this.#logs = new LogStore();
-    this.#traceStore = new TraceStore();
+    const { traces, payloads, logs } = this.archive;
     const registry = await this.#line.registry();
     await using cachedRegistry = createCachedRegistry({ registry, system: this.#line.system });
     const recordingStreams = new RecordingStreams(this.#line, {
       signal,
       to: {
         span: (trace, span) => {
-          this.#traceStore.add(trace, span);
+          traces.add(trace, span);
+          this.#goneServices.addSpan(span);
           this.#trafficAggregator.trace(span);
           this.requests.addAccount({ ...span, trace });
         },
         request: (request) => this.requests.add(request),
-        payload: (span, payload) => this.payloads.add(span, payload),
-        line: (line) => this.#logs.add(line),
+        payload: (span, payload) => payloads.add(span, payload),
+        line: (line) => logs.add(line),
       },
     });
-    for (let round = 0; !signal.aborted; round = this.#isWatched ? round + 1 : 0) {
+    while (!signal.aborted) {
       const startedAt = clock.now();
       try {
-        await this.#poll(cachedRegistry, { signal, round, recordings: recordingStreams });
+        await this.#poll(cachedRegistry, { signal, recordings: recordingStreams });
       } catch (error) {
         if (signal.aborted) return;
         const failure = redactedError(error);
@@ -232,8 +234,12 @@ export class MeshMonitor implements AsyncDisposable {
           findings: [registryFailureFinding(registry, failure)],
         });
       }
+      if (signal.aborted) return;
+      const pause = this.#pauseController = new AbortController();
       const remainingTime = POLL_INTERVAL - (clock.now() - startedAt);
-      await sleep(clock, Math.max(POLL_INTERVAL / 4, remainingTime), { signal }).catch(() => {});
+      await sleep(clock, Math.max(POLL_INTERVAL / 4, remainingTime), { signal: pause.signal }).catch(
+        () => {},
+      );
     }
   }
 
@@ -242,7 +248,7 @@ export class MeshMonitor implements AsyncDisposable {
    * the whole time without polling.
    */
   #resetCounters(): void {
-    this.#lastPolledAt = 0;
+    this.#pollCount = 0;
     this.#nodesDenyingBacklog.clear();
     this.#sentFields = new Map();
     this.#pointHistory = [];
@@ -254,9 +260,8 @@ export class MeshMonitor implements AsyncDisposable {
 
   async #poll(
     registry: CachedRegistry,
-    { signal, round, recordings: recordingStreams }: {
+    { signal, recordings: recordingStreams }: {
       readonly signal: AbortSignal;
-      readonly round: number;
       readonly recordings: RecordingStreams;
     },
   ): Promise<void> {
@@ -268,10 +273,15 @@ export class MeshMonitor implements AsyncDisposable {
       .filter((record) => !isDatabase(record));
     const registeredNodes = registeredNodesOf(records);
     const polledNodes = sampleNodes(registeredNodes);
+    if (!areSameRecords(records, this.#records)) {
+      this.#records = records;
+      this.#services = serviceViewsOf(records);
+    }
     if (!this.#isWatched) {
-      const targets = polledNodes.filter(({ record }) => hasProtocol(record));
+      const targets = this.#recordsAlways ? polledNodes.filter(({ record }) => hasProtocol(record)) : [];
       recordingStreams.followOnly(targets, shortIdsByNodeOf(registeredNodes));
-      this.#traceStore.take();
+      this.archive.traces.take();
+      this.#goneServices.addedTo(this.#services, { time: clock.wall(), edges: [] });
       return;
     }
     const mesh = await this.#line.mesh();
@@ -279,12 +289,9 @@ export class MeshMonitor implements AsyncDisposable {
       polledNodes.map((target) => this.#fetchNodeStats(mesh, target, signal)),
     );
     if (signal.aborted) return;
+    const round = this.#pollCount++;
     this.#recordCounters(responses, registeredNodes);
     this.descriptions.look(records);
-    if (!areSameRecords(records, this.#records)) {
-      this.#records = records;
-      this.#services = serviceViewsOf(records);
-    }
     const nodes = nodeViewsOf(registeredNodes, responses, this.#liveFindings.earlierStatsByNode);
     const ids = shortIdsByNodeOf(registeredNodes);
     recordingStreams.followOnly(responses.filter(({ value }) => value !== undefined), ids);
@@ -311,22 +318,24 @@ export class MeshMonitor implements AsyncDisposable {
       signal,
     }, this.#latestReads);
     const points = this.#pointAggregator.take();
-    this.#pointHistory = [...this.#pointHistory, points].slice(-HISTORY_POINTS);
+    // The first poll has no earlier counters to compare with. Its point would lower the mean as a second without calls.
+    if (round > 0) this.#pointHistory = [...this.#pointHistory, points].slice(-HISTORY_POINTS);
+    const edges = this.#trafficAggregator.edges(topics);
     this.#sendUpdate({
       time: clock.wall(),
       registry: { name: registry.name, away: Math.round(registry.away / POLL_INTERVAL) * POLL_INTERVAL },
-      services: this.#services,
+      services: this.#goneServices.addedTo(this.#services, { time: clock.wall(), edges }),
       nodes,
       sample: polledNodes.length < registeredNodes.length
         ? { asked: polledNodes.length, of: registeredNodes.length }
         : null,
       points,
-      edges: this.#trafficAggregator.edges(topics),
+      edges,
       topics,
       ...this.#deadLetters.view && { letters: this.#deadLetters.view },
-      backlog: this.#backlog.view,
+      ...this.#backlog.view !== undefined && { backlog: this.#backlog.view },
       findings,
-      traces: this.#traceStore.take(),
+      traces: this.archive.traces.take(),
     });
   }
 
@@ -377,11 +386,11 @@ export class MeshMonitor implements AsyncDisposable {
     );
     this.#latestReads.backlog = readBacklog(this.#line, { records, signal });
     const backlogView = await this.#latestReads.backlog.then(
-      ({ unread, unreadBrokers: _, stranded: _stranded, ...backlogView }) => {
+      ({ unread, unreadBrokers, stranded: _stranded, ...backlogView }) => {
         for (const { node, error } of unread) {
           if (error.status === "permission_denied") this.#nodesDenyingBacklog.add(node.id);
         }
-        return backlogView;
+        return { ...backlogView, isPartial: unread.length > 0 || unreadBrokers !== undefined };
       },
       () => null,
     );
@@ -463,7 +472,10 @@ export class MeshMonitor implements AsyncDisposable {
     for (const [name, part] of Object.entries(parts)) {
       const previousField = this.#sentFields.get(name);
       if (previousField?.part === part) continue;
-      const fieldJson = JSON.stringify(part);
+      const fieldJson = JSON.stringify(
+        part,
+        (_, value) => typeof value === "string" ? printable(value) : value,
+      );
       this.#sentFields.set(name, { part, text: fieldJson });
       if (previousField?.text !== fieldJson) changedFields[name] = fieldJson;
     }
@@ -477,7 +489,7 @@ export class MeshMonitor implements AsyncDisposable {
       ...Object.fromEntries(Array.from(this.#sentFields, ([name, { text }]) => [name, text])),
       time: String(this.#line.system.clock.wall()),
       history: JSON.stringify(this.#pointHistory),
-      traces: JSON.stringify(this.#traceStore.latest),
+      traces: JSON.stringify(this.archive.traces.latest),
     });
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import type { RecordedRequest, Span } from "../../runtime/base/model/span.ts";
+import { printable } from "./internal/log_fields.ts";
 import { objectOrEmpty } from "./stats.ts";
 
 /** The most requests that are stored. */
@@ -19,6 +20,7 @@ const MAX_ACCOUNTS = 3_000;
  * anything.
  */
 const MAX_TEXT_LENGTH = 200;
+const MAX_ERROR_LENGTH = 500;
 
 /** Stores the latest HTTP requests, and the accounts that guards identified for the calls of those requests. */
 export class RequestStore {
@@ -35,7 +37,7 @@ export class RequestStore {
    * dashboard resumes polling.
    */
   add(sent: unknown): void {
-    const { id, start, ms, verb, path, status, service, member, account, trace } = objectOrEmpty(sent);
+    const { id, start, ms, verb, path, status, service, member, account, trace, error } = objectOrEmpty(sent);
     const request: RecordedRequest = {
       id: truncatedText(id) ?? "",
       start: Number(start) || 0,
@@ -47,6 +49,7 @@ export class RequestStore {
       member: truncatedText(member),
       account: truncatedText(account),
       trace: truncatedText(trace),
+      error: truncatedText(error, MAX_ERROR_LENGTH),
     };
     if (this.#requests.some((stored) => stored.id === request.id)) return;
     this.#requests = [...this.#requests, request].sort((a, b) => a.start - b.start).slice(-MAX_REQUESTS);
@@ -80,6 +83,6 @@ function accountKey({ trace, service }: Pick<RecordedRequest, "trace" | "service
   return `${trace} ${service}`;
 }
 
-function truncatedText(value: unknown): string | undefined {
-  return typeof value === "string" ? value.slice(0, MAX_TEXT_LENGTH) : undefined;
+function truncatedText(value: unknown, maxLength = MAX_TEXT_LENGTH): string | undefined {
+  return typeof value === "string" ? printable(value.slice(0, maxLength)) : undefined;
 }

@@ -92,6 +92,8 @@ export interface RecordedRequest {
   readonly account?: string | undefined;
   /** Id of the trace of the call that the request caused. @default {not known} */
   readonly trace?: string | undefined;
+  /** The message of the error with which muon has responded. @default {the response is no error of muon} */
+  readonly error?: string | undefined;
 }
 
 /** The variable with which `muon dev` makes its processes record inputs and outputs. */
@@ -234,12 +236,28 @@ export interface RecordedLine {
   readonly [field: string]: unknown;
 }
 
+/** Selects traces by their spans. A span must meet all conditions. */
+export interface SpanSearch {
+  /** The service of the span. @default {any} */
+  readonly service?: string | undefined;
+  /** The endpoint or the topic of the span. @default {any} */
+  readonly endpoint?: string | undefined;
+  /** Whether the span must have failed. @default {false} */
+  readonly failed?: boolean | undefined;
+  /** Whether the slowest traces are wanted instead of the latest. @default {false} */
+  readonly slowest?: boolean | undefined;
+  /** The most traces to find. */
+  readonly limit: number;
+}
+
 /** Input of `Debug.Recent`. */
 export interface RecentRequest {
   /** The kinds of record to return. @default {all three} */
   readonly what?: readonly ("calls" | "spans" | "lines")[];
   /** Returns only the records that belong to the trace with this id. @default {all traces} */
   readonly trace?: string;
+  /** Returns only the calls and spans that this search finds. @default {all} */
+  readonly search?: SpanSearch | undefined;
   /** How many of the already recorded entries of each kind to return. @default {all} */
   readonly latest?: number;
   /** Whether the stream stays open and delivers new records as they are made. @default {false: it ends} */

@@ -219,8 +219,12 @@ async function startGateway(
     upgrade: scoped(runInScope, gateway.upgrade),
     ...siteServerRequirements,
     isReady: () => gateway.isReady(),
-    onRefusal: (request, { status }) =>
-      void requestRecorder?.around(request, { peer: { address: "" }, statusOf: () => status }, () => {}),
+    onRefusal: (request, response) =>
+      void requestRecorder?.around(
+        request,
+        { peer: { address: "" }, statusOf: () => response.status },
+        async () => ({ error: await response.clone().json().catch(() => undefined) }),
+      ),
     ops: opsEndpoints,
   });
   openedResources.push(server);

@@ -56,6 +56,7 @@ export default defineCommand({
     const access = await dashboardAccess(commandLine, token);
     await checkListening(commandLine, listenOptions);
     await using monitor = new MeshMonitor(commandLine);
+    monitor.followRegistry();
     await using opsEndpoints = await openOps(commandLine, { mesh: await commandLine.mesh() });
     await using webAppsServer = (namespace ?? corsOriginsText ?? webAppsAddress) === undefined
       ? undefined

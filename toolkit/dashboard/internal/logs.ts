@@ -43,17 +43,8 @@ export class LogStore {
   }
 
   /** Returns a page of the lines that match. */
-  find({ words = "", level = "debug", service, before }: LogQuery): LogPage {
-    const wantedWords = words.toLowerCase().split(/\s+/).filter(Boolean);
-    const hasWords = (line: Line): boolean => {
-      const text = [line.message, line.fields, line.service, line.node, line.trace].join(" ").toLowerCase();
-      return wantedWords.every((word) => text.includes(word));
-    };
-    const matchingLines = [...this.#linesByService]
-      .flatMap(([name, lines]) => name === (service ?? name) ? lines.since(0) : [])
-      .filter((line) =>
-        LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) && (wantedWords.length === 0 || hasWords(line))
-      );
+  find({ before, ...query }: LogQuery): LogPage {
+    const matchingLines = this.#linesMatching(query);
     const olderLines = matchingLines.filter(({ id }) => before === undefined || id < before)
       .sort((a, b) => a.id < b.id ? 1 : -1);
     const lines = olderLines.slice(0, LINES_PER_PAGE);
@@ -62,5 +53,31 @@ export class LogStore {
       count: matchingLines.length,
       ...olderLines.length > lines.length && { next: lines.at(-1)!.id },
     };
+  }
+
+  /** Returns a new store with the lines that match, and with those of `otherLines` that this store lacks. */
+  matching(query: LogQuery, otherLines: readonly Omit<Line, "id">[]): LogStore {
+    const keyOf = ({ time, service, message, fields }: Omit<Line, "id">) =>
+      [time, service, message, fields].join("\n");
+    const storedLines = this.#linesMatching(query);
+    const copiesByKey = Map.groupBy(otherLines, keyOf);
+    const store = new LogStore();
+    for (const line of otherLines) store.add(line);
+    // Count the copies, because a handler may write the same line twice in one millisecond.
+    for (const line of storedLines) if (copiesByKey.get(keyOf(line))?.pop() === undefined) store.add(line);
+    return store;
+  }
+
+  #linesMatching({ words = "", level = "debug", service }: LogQuery): readonly Line[] {
+    const wantedWords = words.toLowerCase().split(/\s+/).filter(Boolean);
+    const hasWords = (line: Line): boolean => {
+      const text = [line.message, line.fields, line.service, line.node, line.trace].join(" ").toLowerCase();
+      return wantedWords.every((word) => text.includes(word));
+    };
+    return [...this.#linesByService]
+      .flatMap(([name, lines]) => name === (service ?? name) ? lines.since(0) : [])
+      .filter((line) =>
+        LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) && (wantedWords.length === 0 || hasWords(line))
+      );
   }
 }

@@ -44,8 +44,11 @@ export interface Update {
   readonly topics?: readonly TopicView[];
   /** How many dead letters there are. */
   readonly letters?: LetterCount;
-  /** Counts of the events that are waiting for delivery. `null` if they cannot be counted. */
-  readonly backlog?: Omit<Backlog, "unread"> | null;
+  /**
+   * Counts of the events that are waiting for delivery. It is absent until the first count, and `null` if they cannot be
+   * counted. `isPartial` means that a node or a broker has not responded.
+   */
+  readonly backlog?: Omit<Backlog, "unread"> & { readonly isPartial: boolean } | null;
   /** The problems that `muon doctor` would report. Checks that pass are omitted. */
   readonly findings?: readonly Finding[];
   /** The request traces that are new or have changed. */
@@ -84,8 +87,10 @@ export interface ServiceView {
   readonly methods: readonly MethodView[];
   /** The topics that the service subscribes to. */
   readonly topics: readonly string[];
-  /** Set by the page, which keeps showing a service whose last node has left. */
+  /** Set if the service has no node, but had one or was called in the last ten minutes. */
   readonly isGone?: true;
+  /** When the last node of a gone service left, in ms since the epoch. @default {the dashboard has not seen that} */
+  readonly leftAt?: number;
 }
 
 /** A method, as the registry describes it. */
@@ -165,6 +170,19 @@ export interface TopicView {
 export interface Trace {
   readonly id: string;
   readonly spans: readonly SpanView[];
+}
+
+/** A trace for which the nodes were asked. */
+export interface FoundTrace extends Trace {
+  /** How many processes have not responded, so that their spans may be missing. */
+  readonly unreadCount: number;
+}
+
+/** A page of the traces that match a query. */
+export interface CallPage extends Pick<FoundTrace, "unreadCount"> {
+  readonly traces: readonly Trace[];
+  /** The cursor of the next page. @default {there is no further trace} */
+  readonly next?: string;
 }
 
 /** A call or an event, as one process recorded it. */

@@ -8,8 +8,10 @@ import type { SpanView, Trace } from "./model.ts";
 
 /** The number of traces that are retained. The oldest are evicted once there are a quarter more than this. */
 const MAX_TRACES = 1_000;
-/** The most spans that are stored for one trace. */
-const MAX_SPANS_PER_TRACE = 300;
+/** The most spans that are stored for one trace. Further failed spans are stored, because they are what a user looks for. */
+const MAX_SPANS_PER_TRACE = { ok: 300, failed: 400 } as const;
+/** The number of each service's latest failures whose traces are evicted last. */
+const SPARED_FAILURES_PER_SERVICE = 50;
 /** The most traces that a newly opened page receives. */
 const INITIAL_TRACE_COUNT = 200;
 /** After this many polls, a trace is shown even though its first handler is still running. */
@@ -24,31 +26,38 @@ export class TraceStore {
   /** The traces that have not been sent to the pages yet, with the number of polls that each has waited. */
   readonly #pendingTraces = new Map<string, number>();
   readonly #sentTraceIds = new Set<string>();
-  #anonymousTraceCount = 0;
+  readonly #capacity: number;
   /**
    * The start of the latest evicted trace, in ms since the epoch. Spans that began up to then start no new trace,
    * because other processes may still send parts of evicted traces.
    */
   #evictedUntil = 0;
 
+  /** @param capacity The number of traces that are retained. */
+  constructor(capacity: number = MAX_TRACES) {
+    this.#capacity = capacity;
+  }
+
   /** Adds a span that a process has recorded. */
   add(trace: string, span: SpanView): void {
-    const id = trace === "" ? `-${++this.#anonymousTraceCount}` : trace;
+    // Derive the id of a span without a trace from the span, so that it is the same when its node sends it again.
+    const id = trace === "" ? `-${span.start}-${span.ms}` : trace;
+    const outcome = span.status === "ok" ? "ok" : "failed";
     let spans = this.#spansByTrace.get(id);
     if (spans === undefined) {
-      if (span.start <= this.#evictedUntil) return;
+      if (outcome === "ok" && span.start <= this.#evictedUntil) return;
       this.#spansByTrace.set(id, spans = []);
     }
     const existingIndex = spans.findIndex((other) =>
       other.kind === span.kind && other.start === span.start && other.endpoint === span.endpoint &&
       other.id === span.id
     );
-    if (existingIndex < 0 && spans.length < MAX_SPANS_PER_TRACE) spans.push(span);
-    // Prefer the copy with the payload. The span of a failed call arrives twice, and only one copy has the payload.
+    if (existingIndex < 0 && spans.length < MAX_SPANS_PER_TRACE[outcome]) spans.push(span);
+    // Prefer the copy with the payload. A span may arrive twice, and a search does not ask for payloads.
     else if (existingIndex >= 0 && span.hasPayload) spans[existingIndex] = span;
     else return;
     this.#changedTraceIds.add(id);
-    if (this.#spansByTrace.size > MAX_TRACES * 1.25) this.#evictOldest();
+    if (this.#spansByTrace.size > this.#capacity * 1.25) this.#evictOldest();
   }
 
   /**
@@ -101,6 +110,11 @@ export class TraceStore {
     return this.#spansByTrace.has(id) ? this.#traceOf(id) : null;
   }
 
+  /** Yields all stored spans, each with the id of its trace. */
+  *spans(): Generator<SpanView & { readonly trace: string }> {
+    for (const [trace, spans] of this.#spansByTrace) for (const span of spans) yield { ...span, trace };
+  }
+
   #traceOf(id: string): Trace {
     return { id, spans: this.#spansByTrace.get(id)!.toSorted((a, b) => a.start - b.start) };
   }
@@ -109,19 +123,31 @@ export class TraceStore {
     return Math.max(...this.#spansByTrace.get(id)!.map(({ ms }) => ms));
   }
 
+  /** Evicts the oldest traces, but spares each service's latest failures, which its nodes lose if they crash. */
   #evictOldest(): void {
     const startTimeOf = (spans: readonly SpanView[]) => Math.min(...spans.map(({ start }) => start));
-    const sortedTraces = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startTimeOf(spans) }))
-      .sort((
-        a,
-        b,
-      ) => a.start - b.start);
-    for (const { id, start } of sortedTraces.slice(0, -MAX_TRACES)) {
+    const latestTraces = [...this.#spansByTrace].map(([id, spans]) => ({
+      id,
+      spans,
+      start: startTimeOf(spans),
+    }))
+      .sort((a, b) => b.start - a.start);
+    const failures = latestTraces.flatMap(({ id, spans }) =>
+      [...new Set(spans.filter(({ status }) => status !== "ok").map(({ service }) => service))]
+        .map((service) => ({ id, service }))
+    );
+    const sparedIds = new Set(
+      [...Map.groupBy(failures, ({ service }) => service).values()]
+        .flatMap((ofService) => ofService.slice(0, SPARED_FAILURES_PER_SERVICE).map(({ id }) => id))
+        .slice(0, this.#capacity / 2),
+    );
+    const otherTraces = latestTraces.filter(({ id }) => !sparedIds.has(id));
+    for (const { id, start } of otherTraces.slice(this.#capacity - sparedIds.size)) {
       this.#spansByTrace.delete(id);
       this.#changedTraceIds.delete(id);
       this.#pendingTraces.delete(id);
       this.#sentTraceIds.delete(id);
-      this.#evictedUntil = start;
+      this.#evictedUntil = Math.max(this.#evictedUntil, start);
     }
   }
 }
