@@ -154,9 +154,6 @@ class NetHost implements Host {
       report: this.#report,
       draining: refuses,
     }, () => inStartContext ?? captureContext());
-    const inCopy = <R>(begin: () => R): R => captureContext()(begin);
-    // Only Node keeps a value of `enterWith` from the next request of a connection.
-    const needsCopy = captureContext !== captureOnNode;
     this.#http1 = new NetHttp1({
       clock,
       secure: tls !== undefined,
@@ -169,9 +166,8 @@ class NetHost implements Host {
       refuses,
       leaving: () => this.#leaving,
       resetContext,
-      asOwnRequest: needsCopy ? inCopy : (begin) => begin(),
-      asAppRequest: inStartContext === undefined ? inCopy : (begin) => inStartContext(() => inCopy(begin)),
-      inStartContext,
+      inOwnContext: (begin) => captureContext()(begin),
+      inStartContext: inStartContext ?? ((callback, ...args) => callback(...args)),
       tracesHttp,
     });
   }

@@ -68,17 +68,15 @@ export interface NetHttp1Options extends UpgradesOptions {
   readonly leaving: () => boolean;
   /** Whether new requests get status 503. */
   readonly refuses: () => boolean;
-  /** Runs a callback that handles a request in a new async context for that request. */
-  readonly asOwnRequest: <R>(begin: () => R) => R;
-  /** Likewise for a request of a web application, whose middleware may change the context with `enterWith`. */
-  readonly asAppRequest: <R>(begin: () => R) => R;
+  /**
+   * Runs a callback in a copy of the current async context. Each request begins in such a copy, so that what it sets
+   * with `enterWith` reaches no later request of its connection.
+   */
+  readonly inOwnContext: <R>(begin: () => R) => R;
   /** Whether the runtime itself traces the requests of `node:http`. @default {false} */
   readonly tracesHttp?: boolean | undefined;
-  /**
-   * Runs a callback in the async context of the host's start, so that the requests of `node:http` inherit that context.
-   * @default {that of their socket's events}
-   */
-  readonly inStartContext: RunInContext | undefined;
+  /** Runs a callback in the async context that requests inherit. */
+  readonly inStartContext: RunInContext;
   /**
    * Switches to the async context of the host's start when `node:http` creates a request. Needed where `node:http`
    * reads without using the socket's events. @default {not needed}
@@ -95,7 +93,8 @@ export class NetHttp1 {
   #hasTracer: (() => boolean) | undefined;
 
   constructor(options: NetHttp1Options) {
-    const { mounts, report, keepAlive, secure, clock, asOwnRequest, asAppRequest } = this.#options = options;
+    const { mounts, report, keepAlive, secure, clock, inOwnContext, inStartContext } = this.#options =
+      options;
     this.#upgrades = new Upgrades(options);
     this.#fastPathHost = {
       secure,
@@ -112,7 +111,7 @@ export class NetHttp1 {
         return protocol && isApp(protocol) && this.#isTraced() ? undefined : protocol;
       },
       respond: (protocol, request, peer) =>
-        (isApp(protocol) ? asAppRequest : asOwnRequest)(() => respondWithProtocol(protocol, request, peer)),
+        inStartContext(() => inOwnContext(() => respondWithProtocol(protocol, request, peer))),
       failed: (error, { head, protocol }) => toAnswer(broken(error, { report, protocol, request: head })),
     };
   }
@@ -133,8 +132,7 @@ export class NetHttp1 {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
         const httpServer = this.#httpServer ??= this.#createHttpServer();
-        if (this.#options.inStartContext === undefined) httpServer.emit("connection", socket);
-        else this.#options.inStartContext(() => httpServer.emit("connection", socket));
+        this.#options.inStartContext(() => httpServer.emit("connection", socket));
       },
     });
     socket.emit("data", first);
@@ -156,7 +154,7 @@ export class NetHttp1 {
       ...beforeEachRequest(optionsIgnoringUnknownUpgrades(this.#options.mounts), this.#options.resetContext),
     };
     const onRequest = (message: IncomingMessage, response: ServerResponse): void =>
-      void this.#options.asOwnRequest(() => this.#respond(message, response));
+      void this.#options.inOwnContext(() => this.#respond(message, response));
     const httpServer = process.getBuiltinModule("node:http").createServer(options, onRequest);
     httpServer.on("checkContinue", (message, response) => {
       continueUnlessRefused(response);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -342,6 +343,27 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
     { trustedProxies: 0 },
   );
   assert.deepEqual(await (await unknown.send("/who")).json(), [{ remote: {} }, null]);
+});
+
+test("the requests of a connection share what c.env says about it, and none can change that", async () => {
+  const seen = [];
+  const app = new Hono().get("/who", (c) => {
+    const { peer, remoteAddr } = c.env;
+    seen.push(remoteAddr);
+    Reflect.set(peer, "address", "192.0.2.1:1");
+    Reflect.set(remoteAddr, "hostname", "192.0.2.1");
+    return c.text(`<${peer.address} ${remoteAddr.hostname}:${remoteAddr.port}>`);
+  });
+  await using door = await publicDoor([Shop], { web: defineWeb({ app, trustedProxies: 0 }) });
+  const request = "GET /who HTTP/1.1\r\nhost: localhost\r\n";
+  for (let connections = 1; connections <= 2; connections++) {
+    const socket = connect(Number(door.address.split(":")[1]), "127.0.0.1");
+    await once(socket, "connect");
+    const own = `127.0.0.1:${socket.localPort}`;
+    socket.write(`${request}\r\n${request}connection: close\r\n\r\n`);
+    assert.deepEqual((await socket.toArray()).join("").match(/<.*?>/g), Array(2).fill(`<${own} ${own}>`));
+    assert.equal(new Set(seen).size, connections);
+  }
 });
 
 test("the URL has the scheme that trusted proxies report, unless forwardedProto is off", async () => {

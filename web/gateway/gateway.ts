@@ -13,7 +13,6 @@ import { meshExposureOf } from "./mesh_exposure.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer, WebAnswer } from "../../runtime/base/http/host.ts";
-import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { routeProcess } from "../../runtime/mesh/process.ts";
 import { BackgroundWork } from "../../runtime/base/system/phases.ts";
@@ -25,7 +24,7 @@ import type { Routes } from "../routing/routes.ts";
 import { hostsProblemOf, type Web } from "../../runtime/service/web.ts";
 import { RunningStreams } from "../../runtime/server/running_streams.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import { andThen, untilAborted } from "../../runtime/base/util/async.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { refuseUpgrade } from "../calls/sockets.ts";
 import { MeshBackend } from "./internal/mesh_backend.ts";
 import { webOptionsOf } from "../site/define.ts";
@@ -86,7 +85,7 @@ export interface Gateway extends AsyncDisposable {
   /** Responds to a request, for `Deno.serve`, `Bun.serve` or another server. */
   fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
   /** Like `fetch`, but without a web `Request`, which is faster on Node. */
-  answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
+  answer(request: BareRequest, peer: Peer): Promise<BareAnswer | WebAnswer> | BareAnswer;
   /** Like `answer`, for an upgrade request: a WebSocket to a method, or one that `proxy` passes on. */
   upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer;
   /** Ends the endless streams, and waits for other calls and `waitUntil`. At the signal, ends the streams that are still open. */
@@ -152,8 +151,6 @@ export interface CommandGatewayOptions {
 export interface CommandGateway extends Gateway {
   /** Like {@link Gateway.fetch}, but it also accepts the connection from the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
-  /** Like {@link Gateway.answer}, but it leaves the response of an application in its own form. */
-  answerAtPort(request: BareRequest, peer: Peer): Promise<BareAnswer | WebAnswer> | BareAnswer;
   /**
    * Whether the gateway has seen all expected services, and is not stopping. It is `undefined` if a route responds to
    * `/readyz`.
@@ -242,8 +239,7 @@ export async function openGateway(
     respond: (request, peer, connection) => site.fetch(request, peer, connection),
     isReady: () => site.declares(READINESS_PATH) ? undefined : isReady(),
     fetch: (request, { peer = { address: "" } } = {}) => site.fetch(request, peer),
-    answer: (request, peer) => andThen(site.answer(request, { peer, isReady: readinessCheck }), answerOf),
-    answerAtPort: (request, peer) => site.answer(request, { peer, isReady: readinessCheck }),
+    answer: (request, peer) => site.answer(request, { peer, isReady: readinessCheck }),
     upgrade: (request, peer) => refuseUpgrade(request) ?? site.upgrade(request, peer),
     async drain(signal) {
       stopController.abort();

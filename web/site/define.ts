@@ -153,13 +153,9 @@ function openEntryPoint(
     acceptsProbe: (request) => site.acceptsProbe(request),
     hasRoute: (head) => site.hasRoute(head),
     ...serverNeedsOf({ ...web, server: options.server ?? web.server }),
-    answer: (request, peer) =>
-      site.answer(request, {
-        peer: app === undefined ? peer : copyForRequest(peer),
-        isReady: options.isReady,
-      }),
+    answer: (request, peer) => site.answer(request, { peer, isReady: options.isReady }),
     fetch: (request: Request, peer: Peer, connection?: NativeConnection) =>
-      site.fetch(request, copyForRequest(peer), connection),
+      site.fetch(request, peer, connection),
     upgrade: async (request, peer) => refuseUpgrade(request) ?? await site.upgrade(request, peer),
     async respond(request, edgeContext) {
       const isUpgrade = edgeContext.upgrade !== undefined && wantsSocket(request);
@@ -178,9 +174,4 @@ function openEntryPoint(
     },
     drain: (signal) => site.dispatcher.drain(signal),
   };
-}
-
-/** Returns a plain copy of a peer for one request, because the requests of a connection may share their peer. */
-function copyForRequest({ address, identity }: Peer): Peer {
-  return { address, identity };
 }

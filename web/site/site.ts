@@ -244,7 +244,13 @@ export class Site {
   }
 
   /** Responds to the request of another server. With a `connection`, that server also accepts the WebSockets of methods. */
-  async fetch(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response> {
+  async fetch(
+    request: Request,
+    { address, identity }: Peer,
+    connection?: NativeConnection,
+  ): Promise<Response> {
+    // Read the address now, because the runtimes' servers forget it once they have the response.
+    const peer = { address, identity };
     const isUpgrade = connection !== undefined && wantsSocket(request);
     const { isReady } = this.#options;
     const { response, upgrade } = await this.respond(request, { peer, connection, isUpgrade, isReady });

@@ -875,30 +875,33 @@ test("an application's request passes node:http only while a tracer listens, whi
   }
 });
 
-test("what an application enters in its async context reaches no later request of the connection", async () => {
-  const user = new AsyncLocalStorage();
-  const seen = [];
-  const released = Promise.withResolvers();
-  await using wire = await Wire.serving({
-    name: "test",
-    matches: () => true,
-    async fetch() {
-      seen.push(user.getStore() ?? "nobody");
-      user.enterWith("ann");
-      await released.promise;
-      return new Response(`${seen.length}!`);
-    },
+for (const entry of ["fetch", "answer"]) {
+  test(`what ${entry} enters in its async context reaches no later request of the connection`, async () => {
+    const user = new AsyncLocalStorage();
+    const seen = [];
+    const released = Promise.withResolvers();
+    await using wire = await Wire.serving({
+      name: "test",
+      matches: () => true,
+      fetch: assert.fail,
+      async [entry]() {
+        seen.push(user.getStore() ?? "nobody");
+        user.enterWith("ann");
+        await released.promise;
+        return new Response(`${seen.length}!`);
+      },
+    });
+    wire.write(post(""));
+    await until(() => seen.length === 1);
+    // This request waits, and then begins in the turn of the first response.
+    await new Promise((resolve) => wire.socket.write(post(""), "latin1", () => setTimeout(resolve, 20)));
+    released.resolve();
+    await wire.until((received) => received.endsWith("2!"));
+    wire.write(post(""));
+    await wire.until(whole);
+    assert.deepEqual(seen, ["nobody", "nobody", "nobody"]);
   });
-  wire.write(post(""));
-  await until(() => seen.length === 1);
-  // This request waits, and then begins in the turn of the first response.
-  await new Promise((resolve) => wire.socket.write(post(""), "latin1", () => setTimeout(resolve, 20)));
-  released.resolve();
-  await wire.until((received) => received.endsWith("2!"));
-  wire.write(post(""));
-  await wire.until(whole);
-  assert.deepEqual(seen, ["nobody", "nobody", "nobody"]);
-});
+}
 
 test("what a client sends behind its last request is read and not served, for a while", async () => {
   const clock = new VirtualClock();

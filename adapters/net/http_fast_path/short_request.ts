@@ -142,11 +142,13 @@ export class ShortRequest extends Departure implements HostRequest, BareHeaders,
     this.#headers = headers;
     this.secure = secure;
     const size = length - text.length;
-    if (chunk.length < length) (this.arriving = new ArrivingBody(size)).add(chunk.subarray(text.length));
-    // Bun creates the `buffer` of a chunk when it is first read.
-    else {this.whole = size === 0
-        ? NO_BODY
-        : new Uint8Array(chunk.buffer, chunk.byteOffset + text.length, size);}
+    if (chunk.length < length) {
+      this.arriving = new ArrivingBody(size);
+      this.arriving.add(chunk.subarray(text.length));
+    } else {
+      // Bun creates the `buffer` of a chunk when it is first read.
+      this.whole = size === 0 ? NO_BODY : new Uint8Array(chunk.buffer, chunk.byteOffset + text.length, size);
+    }
   }
 
   get url(): string {

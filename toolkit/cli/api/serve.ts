@@ -215,7 +215,7 @@ async function startGateway(
     fetch: scoped(runInScope, gateway.respond),
     // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
     // and its `Response` gets all headers of the guard.
-    ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answerAtPort) },
+    ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answer) },
     upgrade: scoped(runInScope, gateway.upgrade),
     ...siteServerRequirements,
     isReady: () => gateway.isReady(),

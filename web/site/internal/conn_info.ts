@@ -50,15 +50,16 @@ export function nearestAddressOf(context: { readonly env: unknown }): string | u
 }
 
 /**
- * Returns the values of `c.env` that Hono's own `getConnInfo` helpers for Bun and Deno read, for servers on which the
- * runtime does not provide them. Those helpers report the address of the connection, as they do without muon.
+ * Returns the values of `c.env` that describe a connection: `peer`, and what Hono's own `getConnInfo` helpers for Bun
+ * and Deno read. They are frozen, because behind a proxy the requests of many users share a connection.
  */
 export function connectionBindings(peer: Peer): object {
   const address = ipOf(peer.address);
   const portText = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address)?.[1];
   const port = portText === undefined ? undefined : Number(portText);
   return {
-    remoteAddr: { transport: "tcp", hostname: address, port },
+    peer: Object.freeze({ address: peer.address, identity: peer.identity }),
+    remoteAddr: Object.freeze({ transport: "tcp", hostname: address, port }),
     requestIP: () => address === undefined ? null : { address, family: familyOf(address), port },
   };
 }

@@ -22,7 +22,7 @@ import { requiredPolicyOf } from "../../routing/page_policy.ts";
 import { withPrefix } from "../../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../../routing/routes.ts";
 import { DOWNLOAD_POLICY_HEADER } from "./final_headers.ts";
-import { appNotFoundResponse, setHonoResponse } from "./hono_response.ts";
+import { appNotFoundResponse, type RespondOptions, setHonoResponse } from "./hono_response.ts";
 import type { HonoDispatch, MatchedRoute, Matches } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
@@ -50,11 +50,9 @@ export interface SiteRequestContext extends DispatchContext {
 }
 
 /** One request to the Hono application, with its context. */
-export interface AppRequest {
+export interface AppRequest extends Pick<RespondOptions, "isGuest"> {
   /** The request that the first middleware gets. */
   readonly request: Request;
-  /** Whether a port of muon has read the request. @default {false} */
-  readonly isAtPort?: boolean;
   /** The middleware view, if `request` differs from what the client has sent, as for a WebSocket. */
   readonly middlewareView: MiddlewareView | undefined;
   readonly requestContext: SiteRequestContext;
@@ -191,7 +189,7 @@ export class LastHandler implements HonoDispatch {
       : dispatchedResponse;
     const response = setHonoResponse(context, shownResponse, {
       isDownload: calledMethod?.download !== undefined,
-      isGuest: requestContext.connection === undefined && !this.appRequest.isAtPort,
+      isGuest: this.appRequest.isGuest,
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
     if (calledMethod?.download !== undefined && dispatchedResponse.error === undefined) {

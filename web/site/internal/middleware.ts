@@ -89,6 +89,8 @@ export interface RouteRequestState extends ClientState, DispatchState {
 export class MiddlewareRunner {
   readonly #options: MiddlewareRunnerOptions;
   readonly #requestFactory: AppRequestFactory;
+  /** What `c.env` says about each connection. A port of muon passes the same peer with all requests of a connection. */
+  readonly #bindingsByPeer = new WeakMap<Peer, object>();
 
   constructor(options: MiddlewareRunnerOptions) {
     this.#options = options;
@@ -143,7 +145,7 @@ export class MiddlewareRunner {
     const handler = new LastHandler(this.#options, {
       checks,
       request,
-      isAtPort: !isWebRequest(original),
+      isGuest: !delivery.isNative && isWebRequest(original),
       middlewareView: view,
       requestContext,
       routeAt,
@@ -221,9 +223,12 @@ export class MiddlewareRunner {
   ): object {
     const bindings = { peer, stopping: this.#stoppingFor(connection) };
     setRequestState(bindings, routeRequestState);
-    if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
-    connection.addBindings(bindings, request);
-    return bindings;
+    if (connection !== undefined) {
+      connection.addBindings(bindings, request);
+      return bindings;
+    }
+    if (!this.#bindingsByPeer.has(peer)) this.#bindingsByPeer.set(peer, connectionBindings(peer));
+    return Object.assign(bindings, this.#bindingsByPeer.get(peer), environment);
   }
 
   /**
@@ -271,13 +276,14 @@ export class MiddlewareRunner {
    */
   #innerDispatch(request: Request, outer: LastHandler): HonoDispatch {
     const { router } = this.#options;
-    const { requestContext, call, checks } = outer.appRequest;
+    const { requestContext, call, checks, isGuest } = outer.appRequest;
     if (request === outer.appRequest.request) return outer;
     const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
     const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);
     const handler = new LastHandler(this.#options, {
       request,
+      isGuest,
       middlewareView: isSocket ? socketMiddlewareView(request, request.method) : undefined,
       requestContext: {
         ...requestContext,
