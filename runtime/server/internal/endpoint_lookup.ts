@@ -45,18 +45,25 @@ const STANDARD_PACKAGES = new Set(["grpc.health.v1", "grpc.reflection.v1", "grpc
 
 const JSON_TYPE = "application/json";
 
+/** The services of a server, indexed for calls. */
+interface EndpointIndex {
+  /** The services by name. Those that were added under one name are merged. */
+  readonly services: ReadonlyMap<string, ServiceEntry>;
+  /** Endpoints by protobuf package, for services whose name is not their package. */
+  readonly endpointsByPackage: Map<string, ReadonlyMap<string, TableEntry>>;
+  /** Names of the handlers, by service and by protobuf package. */
+  readonly handlerNames: ReadonlyMap<string, ReadonlySet<string>>;
+}
+
 /** The endpoints of all services of a server. */
 export class EndpointLookup {
   readonly #codecs: Codecs;
   readonly #clock: Clock;
   readonly #debugInfo: DebugInfo;
-  readonly #services = new Map<string, ServiceEntry>();
-  /** Definitions as they were added, before they were merged. */
-  readonly #definitions: ServiceDefinition[] = [];
-  /** Endpoints by protobuf package, for services whose name is not their package. */
-  readonly #endpointsByPackage = new Map<string, ReadonlyMap<string, TableEntry>>();
-  /** Names of the handlers, by service and by protobuf package. */
-  readonly #handlerNamesByService = new Map<string, ReadonlySet<string>>();
+  /** The services as they were added, before they were merged. */
+  readonly #added: ServiceEntry[] = [];
+  /** Built at the first lookup, so that a service of many classes is merged only once. */
+  #builtIndex: EndpointIndex | undefined;
   /** Caches, for each endpoint, the codec of its last call. */
   readonly #lastMarshalByEntry = new Map<
     TableEntry,
@@ -82,7 +89,7 @@ export class EndpointLookup {
 
   /** The services, by name. */
   get services(): ReadonlyMap<string, ServiceEntry> {
-    return this.#services;
+    return this.#index.services;
   }
 
   /**
@@ -90,32 +97,18 @@ export class EndpointLookup {
    *
    * @throws {TypeError} If the two services cannot be merged.
    */
-  add({ definition, endpoints: addedEndpoints, unknown }: ServiceEntry): void {
-    const { name } = definition;
-    checkMergeable(definition, this.#definitions);
-    this.#definitions.push(definition);
-    const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...addedEndpoints]);
-    const [mergedDefinition] = mergeDefinitions(this.#definitions.filter((added) => added.name === name));
-    const service = { definition: mergedDefinition!, endpoints, unknown };
-    for (const [endpoint, entry] of debugEntries(service, this.#debugInfo)) endpoints.set(endpoint, entry);
-    this.#services.set(name, service);
-    const packageName = packageOf(definition);
-    if (packageName !== name) {
-      this.#endpointsByPackage.set(
-        packageName,
-        new Map([...this.#endpointsByPackage.get(packageName) ?? [], ...addedEndpoints]),
-      );
-    }
-    const handlerNames = [...endpoints.keys()].map((endpoint) =>
-      endpoint.slice(0, endpoint.lastIndexOf("."))
-    );
-    for (const key of [name, packageName]) {
-      this.#handlerNamesByService.set(
-        key,
-        new Set([...this.#handlerNamesByService.get(key) ?? [], ...handlerNames]),
-      );
-    }
-    this.#lastFound = this.#protobuf = undefined;
+  add(service: ServiceEntry): void {
+    checkMergeable(service.definition, this.#definitions);
+    this.#added.push(service);
+    this.#builtIndex = this.#lastFound = this.#protobuf = undefined;
+  }
+
+  get #definitions(): readonly ServiceDefinition[] {
+    return this.#added.map(({ definition }) => definition);
+  }
+
+  get #index(): EndpointIndex {
+    return this.#builtIndex ??= indexOf(this.#added, this.#debugInfo);
   }
 
   /** Loads gRPC's standard services, and protobuf for endpoints with schemas. */
@@ -133,7 +126,7 @@ export class EndpointLookup {
       // Skip a standard service that the program implements itself.
       if (this.#definitions.some(({ type }) => type === definition.type)) continue;
       const entries = [...serviceEntry(definition, implementation).endpoints];
-      this.#endpointsByPackage.set(
+      this.#index.endpointsByPackage.set(
         definition.name,
         new Map(entries.map(([name, entry]) => [name, { ...entry, internal: true }])),
       );
@@ -145,15 +138,15 @@ export class EndpointLookup {
    * that handler.
    */
   serves(service: string, handler?: string): boolean {
-    const handlerNames = this.#handlerNamesByService.get(service);
+    const handlerNames = this.#index.handlerNames.get(service);
     return handlerNames !== undefined && (handler === undefined || handlerNames.has(handler)) ||
       STANDARD_PACKAGES.has(service);
   }
 
   /** Returns an endpoint. `service` is the name of its service, or its protobuf package. */
   entry(service: string, endpoint: string): TableEntry | undefined {
-    return this.#services.get(service)?.endpoints.get(endpoint) ??
-      this.#endpointsByPackage.get(service)?.get(endpoint);
+    return this.#index.services.get(service)?.endpoints.get(endpoint) ??
+      this.#index.endpointsByPackage.get(service)?.get(endpoint);
   }
 
   /** Whether the input of an endpoint is a stream; `undefined` if there is no such endpoint. */
@@ -228,9 +221,9 @@ export class EndpointLookup {
    * service that has the endpoint, or else the only service that is served, or else an empty string.
    */
   serviceOf(endpoint: string): string {
-    const serviceNames = [...this.#services.keys()];
+    const serviceNames = [...this.#index.services.keys()];
     const servicesWithEndpoint = serviceNames.filter((name) =>
-      this.#services.get(name)!.endpoints.has(endpoint)
+      this.#index.services.get(name)!.endpoints.has(endpoint)
     );
     return (servicesWithEndpoint.length === 1
       ? servicesWithEndpoint
@@ -241,9 +234,10 @@ export class EndpointLookup {
   }
 
   #unknownEndpointError(service: string, endpoint: string): MuonError {
-    const endpoints = this.#services.get(service)?.endpoints ?? this.#endpointsByPackage.get(service);
+    const endpoints = this.#index.services.get(service)?.endpoints ??
+      this.#index.endpointsByPackage.get(service);
     if (endpoints === undefined) {
-      const serviceNames = [...this.#services.keys()];
+      const serviceNames = [...this.#index.services.keys()];
       return new MuonError(
         "unimplemented",
         `This node does not serve "${service}"; it serves ${serviceNames.join(", ") || "nothing"}` +
@@ -274,6 +268,36 @@ export class EndpointLookup {
       ? ". Check that the caller and this node have the same .proto file"
       : `. Check the address: this node serves only ${definitions.map(({ type }) => type).join(", ")}`;
   }
+}
+
+function indexOf(added: readonly ServiceEntry[], debugInfo: DebugInfo): EndpointIndex {
+  const endpointsOf = (entries: readonly ServiceEntry[]): Map<string, TableEntry> =>
+    new Map(entries.flatMap(({ endpoints }) => [...endpoints]));
+  const services = new Map<string, ServiceEntry>();
+  for (const [name, entries] of Map.groupBy(added, ({ definition }) => definition.name)) {
+    const [definition] = mergeDefinitions(entries.map((entry) => entry.definition));
+    const endpoints = endpointsOf(entries);
+    const service = { definition: definition!, endpoints, unknown: entries.at(-1)!.unknown };
+    for (const [endpoint, entry] of debugEntries(service, debugInfo)) endpoints.set(endpoint, entry);
+    services.set(name, service);
+  }
+  const endpointsByPackage = new Map<string, ReadonlyMap<string, TableEntry>>();
+  const renamed = added.filter(({ definition }) => packageOf(definition) !== definition.name);
+  for (const [name, entries] of Map.groupBy(renamed, ({ definition }) => packageOf(definition))) {
+    endpointsByPackage.set(name, endpointsOf(entries));
+  }
+  const handlerNames = new Map<string, Set<string>>();
+  for (const [name, { endpoints }] of services) {
+    const packages = renamed.filter(({ definition }) => definition.name === name).map(({ definition }) =>
+      packageOf(definition)
+    );
+    for (const key of new Set([name, ...packages])) {
+      const names = handlerNames.get(key) ?? new Set();
+      for (const endpoint of endpoints.keys()) names.add(endpoint.slice(0, endpoint.lastIndexOf(".")));
+      handlerNames.set(key, names);
+    }
+  }
+  return { services, endpointsByPackage, handlerNames };
 }
 
 function notIdempotentError(endpoint: string): MuonError {
