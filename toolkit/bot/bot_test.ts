@@ -298,5 +298,11 @@ test("a line is split at spaces outside of quotes and JSON", () => {
     wordsOf(` a name="Ada L" it's b= 'x y' s:="a \\" b" tags:=["a", "]"] {"a": {"b": 1}} `),
     ["a", "name=Ada L", "it's", "b=", "x y", `s:="a \\" b"`, `tags:=["a", "]"]`, `{"a": {"b": 1}}`],
   );
+  assert.deepEqual(wordsOf(String.raw`'a=it'\''s' 'b'\''' 'c' "'\''"`), [
+    "a=it's",
+    "b'",
+    "c",
+    String.raw`'\''`,
+  ]);
   for (const line of [`a "b`, `a {"b}`, "a=[1"]) assert.throws(() => wordsOf(line), /is not closed/);
 });

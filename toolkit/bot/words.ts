@@ -8,7 +8,7 @@ import { wrongUse } from "../cli/command.ts";
 
 /**
  * Splits a line at spaces. A quoted text stays one word if the quote begins the word or follows `key=`. A JSON value
- * stays one word without quotes.
+ * stays one word without quotes. Within single quotes, `'\''` is an apostrophe, as in a shell.
  *
  * @throws {CommandError} If a quote or a bracket is not closed.
  *
@@ -30,12 +30,13 @@ export function wordsOf(line: string): readonly string[] {
     const endIndex = isJson
       ? leadingJsonLength(value)
       : isQuoted
-      ? value.indexOf(firstCharacter, 1) + 1
+      ? /^(?:"[^"]*"|'(?:'\\''|[^'])*')/.exec(value)?.[0].length ?? 0
       : value.search(/\s|$/);
     if (endIndex === 0 && (isJson || isQuoted)) {
       throw wrongUse(`A ${firstCharacter} is not closed`, "help call");
     }
-    words.push(key + (isQuoted ? value.slice(1, endIndex - 1) : value.slice(0, endIndex)));
+    const word = isQuoted ? value.slice(1, endIndex - 1) : value.slice(0, endIndex);
+    words.push(key + (firstCharacter === "'" ? word.replaceAll(`'\\''`, "'") : word));
     remainingText = value.slice(endIndex).trimStart();
   }
   return words;

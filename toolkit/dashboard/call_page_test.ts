@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -232,6 +233,138 @@ describe("the form of a call", { skip: without("chromium") }, () => {
     await page.keyboard.type("\nthree");
     await click("Call");
     assert.deepEqual(await call("Yes, call it"), { letter: "<one\ntwo\nthree>" });
+  });
+
+  test("calls only a node that knows all fields", async () => {
+    const { open, click, shows } = dashboard;
+    await deploy("mixed", "1", { user: z.string() });
+    await deploy("mixed", "2", { user: z.string(), reason: z.string().optional() });
+    await open("/services/mixed/charge");
+    await shows(/reason/, ".call");
+    await retype("user", "ada");
+    await retype("reason", "late");
+    await click("Call");
+    assert.deepEqual(await call("Yes, call it"), { user: "ada", reason: "late" });
+    for (let count = 0; count < 6; count++) assert.deepEqual(await call(), { user: "ada", reason: "late" });
+    await shows(/1\s+left out by the fields of the input/, ".why");
+  });
+
+  test("takes a set and a map, and its command runs in the console", async () => {
+    const { open, click, shows, page } = dashboard;
+    await deploy("bagged", "1", { name: z.string(), ids: z.set(z.int()), due: z.map(z.string(), z.date()) });
+    await open("/services/bagged/charge");
+    await shows(/a set, as a JSON list/, ".call");
+    await retype("name", "it's Ada");
+    await retype("ids", "[1, 2]");
+    await retype("due", '{"rent": "2030-01-31"}');
+    await click("Call");
+    const input = {
+      name: "it's Ada",
+      ids: new Set([1, 2]),
+      due: new Map([["rent", new Date("2030-01-31")]]),
+    };
+    assert.deepEqual(await call("Yes, call it"), input);
+
+    const command = await page.$eval(".call button[title^=muon]", ({ title }) => title);
+    await open("/console");
+    await page.waitForSelector(".console input:focus");
+    await page.keyboard.sendCharacter(command);
+    await page.keyboard.press("Enter");
+    await click("Yes, run it");
+    await shows(new RegExp(`call ${received.length + 1} on|exit code`), ".console");
+    assert.deepEqual(received.slice(-2), [input, input]);
+    await shows(/^ok$/, ".console [role=status]");
+  });
+
+  test("is as it was after Show the call and Back, also for a stopped stream", async () => {
+    const { open, click, shows, page } = dashboard;
+    await deploy("backed", "1", { user: z.string() });
+    await open("/services/backed/watch");
+    await shows(/Call watch/);
+    await retype("user", "ada");
+    await click("Call");
+    await shows(/first/, ".response");
+    await click("Stop");
+    await click("Show the call");
+    await page.waitForSelector("#field-input-user", { hidden: true });
+    await page.goBack();
+    await shows(/stopped after 1 value[^]*first/, ".response");
+    assert.equal(await valueOf("user"), "ada");
+  });
+
+  describe("with a fast stream", () => {
+    const STATUS = ".response [role=status]";
+    let counted = 0;
+
+    before(async () => {
+      @Service("counter")
+      class Counter {
+        @Method({ readOnly: true })
+        async *burst() {
+          for (let value = 1; value <= 10_000; value++) yield { value };
+        }
+
+        @Method({ readOnly: true })
+        async *forever(_, { signal }) {
+          for (let value = 1; !signal.aborted; value++) {
+            yield `${value} ${"wide ".repeat(100)}`;
+            counted++;
+            await sleep(5);
+          }
+        }
+      }
+      await opened.use(createService(OPTIONS).handle(Counter)).start();
+    });
+
+    test("draws at most once for each frame", async () => {
+      const { open, click, shows, page } = dashboard;
+      await open("/services/counter/burst");
+      await shows(/Call burst/);
+      const counts = await page.evaluateHandle(() => {
+        const counts = { frames: 0, drawings: 0 };
+        new MutationObserver(() => counts.drawings++)
+          .observe(document.querySelector(".call"), { subtree: true, childList: true, characterData: true });
+        const countFrame = () => (counts.frames++, requestAnimationFrame(countFrame));
+        countFrame();
+        return counts;
+      });
+      await click("Call");
+      await shows(/^ok, 10000 values/, STATUS);
+      await shows(/"value": 10000 }$/, ".values");
+      const { frames, drawings } = await counts.jsonValue();
+      // The start and the end are drawn without a frame.
+      assert.ok(drawings <= frames + 5, `${drawings} drawings in ${frames} frames`);
+    });
+
+    for (const place of ["form", "console"]) {
+      test(`the ${place} follows the end, unless the user has scrolled up`, async () => {
+        const { open, click, shows, page } = dashboard;
+        await open(place === "form" ? "/services/counter/forever" : "/console");
+        await shows(place === "form" ? /Call forever/ : /doctor/);
+        if (place === "form") await click("Call");
+        else await page.keyboard.type("call counter forever\n");
+        const view = () =>
+          page.$eval(".values", (box) => ({
+            top: box.scrollTop,
+            isAtEnd: box.scrollHeight - box.scrollTop - box.clientHeight < 3,
+            first: Number(/\d+/.exec(box.textContent)),
+          }));
+        await shows(/"\d{3,} wide/, ".values");
+        // Wait until old values are pushed out, which would move the others.
+        await until(async () => (await view()).first > 1);
+        assert.ok((await view()).isAtEnd);
+        await page.focus(".values");
+        await page.keyboard.press("Home");
+        await until(async () => (await view()).top === 0);
+        const [before, produced] = [await view(), counted];
+        await until(() => counted > produced + 100);
+        assert.deepEqual(await view(), before);
+        await page.keyboard.press("End");
+        await until(async () => (await view()).first > before.first);
+        await click("Stop");
+        await shows(/^stopped/, STATUS);
+      });
+    }
   });
 
   test("knows whether the whole input is optional, and shows the form on a phone", async () => {

@@ -20,6 +20,7 @@ import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency
 import { RESUME_BY } from "../model/resume.ts";
 import { type Upload, uploadOf } from "../model/upload.ts";
 import { MESH_ONLY } from "../model/workflow.ts";
+import { schemaWithCollections } from "./internal/collections.ts";
 import { accepts, type AnySchema, type JsonSchema, jsonSchema, validate } from "./schema.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
@@ -69,6 +70,11 @@ export interface EndpointDescription {
   readonly description?: string;
   /** JSON Schema (draft 2020-12) of the input; `null` if it has no schema; `{}` if the schema cannot be converted. */
   readonly input: Record<string, unknown> | null;
+  /**
+   * JSON Schema of the input as a person types it, with a list for a set, and an object or a list of pairs for a map.
+   * In `input`, those are any value, because a node refuses them as JSON. @default {the input has no set or map}
+   */
+  readonly inputAsJson?: Record<string, unknown>;
   /** Whether the input is optional although it has a schema. @default {false} */
   readonly inputOptional?: boolean;
   /** JSON Schema of the output; `null` if it has no schema; `{}` if the schema cannot be converted. */
@@ -131,6 +137,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
   const { [HTTP_BODY]: body, [HTTP_DOWNLOAD]: download } = endpoint.metadata ?? {};
   const httpStatuses = declaredStatuses(endpoint.metadata);
   const { errors, ...schemas } = schemasOf(endpoint, { input, output });
+  const inputAsJson = input.note === undefined ? undefined : schemaWithCollections(endpoint.input);
   const notes = [
     ...(input.note === undefined ? [] : [`input: ${input.note}`]),
     ...(output.note === undefined ? [] : [`output: ${output.note}`]),
@@ -147,6 +154,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(endpoint.metadata?.[HTTP_EVENTS] === "true" ? { serverSentEvents: true } : {}),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
     ...schemas,
+    ...inputAsJson && { inputAsJson },
     ...(mayReturnNothing(endpoint.output, output.schema) ? { outputOptional: true } : {}),
     ...(errors === undefined ? {} : { errors }),
     ...(notes.length === 0 ? {} : { notes }),

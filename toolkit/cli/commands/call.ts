@@ -8,9 +8,9 @@ import type { Mesh } from "../../../mod.ts";
 import { isOsService, WARNING_HEADER } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision, EndpointDescription, ValueRecord, Weight } from "../../../plugin.ts";
-import { withNativeTypes } from "../../../runtime/base/schema/json_input.ts";
-import { Shape } from "../../../runtime/base/schema/json_shape.ts";
 import { describeAt } from "../../inspect/describe_record.ts";
+import { nodesKnowingFields } from "../../inspect/knowing_nodes.ts";
+import { fromTypedJson } from "../../inspect/typed_input.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readStreamInputItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
@@ -73,26 +73,32 @@ export default defineCommand({
       : [recordAtAddress];
     const endpoint = io.guest?.method(records, methodName) ?? findMethod(records, methodName);
     const { kind: methodKind, stream: streamMetadataValue } = endpoint?.metadata ?? {};
-    const inputOptions = { io, type: endpoint?.request };
+    const chosenNode = nodeIdOrAddress === undefined || directNodeAddress !== undefined
+      ? undefined
+      : findNode(records, nodeIdOrAddress);
+    const describedRecord = records.findLast(({ nodes }) => !chosenNode || nodes.includes(chosenNode))!;
+    const { request = null } = describedRecord.endpoints.find(({ name }) => name === endpoint?.name) ??
+      endpoint ?? {};
+    const inputOptions = { io, type: request };
     let descriptionPromise: Promise<EndpointDescription | undefined> | undefined;
     const describeEndpoint = () =>
       descriptionPromise ??= Promise.resolve(
-        recordAtAddress ?? describeRecord(commandLine, records.at(-1)!, io.signal),
+        recordAtAddress ?? describeRecord(commandLine, describedRecord, io.signal),
       ).then((
         { describe: serviceDescription },
       ) => serviceDescription?.endpoints.find(({ name }) => name === endpoint!.name));
     // Fetch the input schema if the registry record has fields without a type. These may be dates or bytes, which JSON
     // cannot express, so the input must be converted.
-    const inputSchema = endpoint?.metadata.schema !== undefined && hasUntypedField(endpoint.request)
-      ? (await describeEndpoint())?.input
+    const inputSchema = endpoint?.metadata.schema !== undefined &&
+        (request === null ? inputArgs.length > 0 : hasUntypedField(request))
+      ? typedSchemaOf(await describeEndpoint())
       : undefined;
-    const toNativeTypes = (value: unknown) =>
-      inputSchema ? withNativeTypes(Shape.of(inputSchema), value) : value;
-    const fieldNames = endpoint?.request?.values?.map(({ name }) => name);
+    const toNativeTypes = (value: unknown) => inputSchema ? fromTypedJson(value, inputSchema) : value;
+    const fieldNames = request?.values?.map(({ name }) => name);
     const prepare = async (value: unknown): Promise<unknown> => {
       // The record lists only the outer fields. Ask for the schema unless that list settles the matter.
       const schema = endpoint !== undefined && !hasOnlyFlatFields(value, fieldNames ?? [])
-        ? (await describeEndpoint())?.input
+        ? typedSchemaOf(await describeEndpoint())
         : undefined;
       try {
         checkFields(value, schema);
@@ -101,7 +107,8 @@ export default defineCommand({
       }
       return toNativeTypes(value);
     };
-    let input = methodKind === "client" || methodKind === "bidi"
+    const takesStream = methodKind === "client" || methodKind === "bidi";
+    let input = takesStream
       ? mapAsync(readStreamInputItems(inputArgs, inputOptions), prepare)
       : await prepare(await readInput(inputArgs, inputOptions));
     if (fieldNames !== undefined && input === undefined) {
@@ -121,6 +128,14 @@ export default defineCommand({
     const routeWeights = records.length > 1 && nodeIdOrAddress === undefined
       ? await routeWeightsOf(io, { mesh, service: serviceName, sent: sentMetadata })
       : [];
+    // An older version would drop a field that it does not know.
+    const { filters = [] } = records.length > 1 && nodeIdOrAddress === undefined && endpoint && !takesStream
+      ? await nodesKnowingFields(commandLine, records, {
+        endpoint: endpoint.name,
+        inputs: [input],
+        signal: io.signal,
+      })
+      : {};
     let routingDecision: Decision | undefined;
     const { clock } = commandLine.system;
     const startedAt = clock.now();
@@ -128,9 +143,9 @@ export default defineCommand({
       mesh.call(serviceName, endpoint?.name ?? methodName, input, {
         ...(directNodeAddress !== undefined
           ? { address: directNodeAddress, retries: 0 }
-          : nodeIdOrAddress === undefined
-          ? {}
-          : pinToNodeOptions(findNode(records, nodeIdOrAddress))),
+          : chosenNode === undefined
+          ? { filters }
+          : pinToNodeOptions(chosenNode)),
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sentMetadata,
         ...(routeWeights.length === 0 ? {} : { weights: routeWeights }),
@@ -192,10 +207,15 @@ async function routeWeightsOf(io: Io, { mesh, service: serviceName, sent: sentMe
   }
 }
 
-function hasUntypedField(valueRecord: ValueRecord | null): boolean {
-  if (valueRecord === null) return false;
+function hasUntypedField(valueRecord: ValueRecord): boolean {
   return valueRecord.values?.some(hasUntypedField) ??
     !/(?:string|int64|float64|bool)$/.test(valueRecord.type);
+}
+
+function typedSchemaOf(
+  description: EndpointDescription | undefined,
+): EndpointDescription["input"] | undefined {
+  return description?.inputAsJson ?? description?.input;
 }
 
 async function* mapAsync(

@@ -120,3 +120,63 @@ test("an object that does not list all its fields takes any field", () => {
   }
   assert.throws(() => checkFields({ b: 1 }, listed), /no field b/);
 });
+
+test("a call goes only to a version that knows all its fields", async () => {
+  await using nodes = new AsyncDisposableStack();
+  for (const [version, fields] of [["1", { old: z.int().optional() }], ["2", { dryRun: z.boolean() }]]) {
+    @Service("stock", { version })
+    class Stock {
+      @Method({ input: z.object(fields) })
+      purge() {
+        return version;
+      }
+    }
+    const node = nodes.use(createService({ ...IN_PROCESS, id: `node${version}` }).handle(Stock));
+    await node.start();
+  }
+  const call = (words) => runMuon(`call stock purge ${words}`, { code: IN_PROCESS });
+  for (let count = 0; count < 16; count++) assert.equal(await call("dryRun=true"), '"2"\n');
+  assert.match(await call("dryRun=true --node node1"), /no field dryRun/);
+  assert.equal(await call("old=1 --node node1"), '"1"\n');
+});
+
+test("a set is typed as a list, and a map as an object or as pairs", async () => {
+  const Tree = z.set(z.lazy(() => Tree));
+  const Input = z.object({
+    days: z.set(z.date()),
+    groups: z.map(z.string(), z.set(z.bigint())),
+    byId: z.map(z.int(), z.object({ name: z.string() })),
+    either: z.union([z.set(z.int()), z.array(z.int())]),
+    tree: Tree,
+  }).partial();
+  const calls = [];
+  @Service("bags")
+  class Bags {
+    @Method({ input: Input })
+    put(input) {
+      calls.push(input);
+    }
+
+    @Method({ input: z.set(z.string()) })
+    whole(input) {
+      calls.push(input);
+    }
+  }
+  await using service = createService(IN_PROCESS).handle(Bags);
+  await service.start();
+  const call = (method, input) => runMuon(`call bags ${method} '${input}'`, { code: IN_PROCESS });
+  await call(
+    "put",
+    '{"days":["2030-01-31"],"groups":{"a":[1]},"byId":[[7,{"name":"x"}]],"either":[1],"tree":[]}',
+  );
+  await call("whole", '["a"]');
+  assert.match(await call("put", '{"byId":[[7,{"nam":"x"}]]}'), /no field byId.0.1.nam/);
+  assert.match(await call("put", '{"byId":[7]}'), /does not fit its schema: byId/);
+  assert.deepEqual(calls, [{
+    days: new Set([new Date("2030-01-31")]),
+    groups: new Map([["a", new Set([1n])]]),
+    byId: new Map([[7, { name: "x" }]]),
+    either: [1],
+    tree: new Set(),
+  }, new Set(["a"])]);
+});

@@ -51,6 +51,8 @@ function typeTextOf(schemaNode: unknown, { root: rootSchema, depth }: SchemaPosi
       " & ",
     );
   }
+  if (schemaNode["x-type"] === "Set") return `Set<${formatNestedType(schemaNode.items)}>`;
+  if (schemaNode["x-type"] === "Map") return `Map<${formatNestedType(schemaNode.items).slice(1, -1)}>`;
   if (Array.isArray(type)) return type.join(" | ");
   if (type === "array") {
     if (Array.isArray(schemaNode.prefixItems)) {

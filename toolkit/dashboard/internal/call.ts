@@ -10,11 +10,11 @@ import { type CallOptions, type Decision, type Mesh, MuonError } from "../../../
 import { isOsService } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
-import type { Node } from "../../../plugin.ts";
-import type { Schema } from "../../../runtime/base/schema/json_shape.ts";
-import { type CommandLineWithTimeout, describeRecord } from "../../inspect/describe_record.ts";
-import { checkFields } from "../../inspect/unknown_fields.ts";
-import { pinToNodeOptions } from "../../cli/nodes.ts";
+import { registeredNodesOf } from "../../../os/shared/registered_nodes.ts";
+import type { CommandLineWithTimeout } from "../../inspect/describe_record.ts";
+import { nodesKnowingFields } from "../../inspect/knowing_nodes.ts";
+import { fromTypedJson } from "../../inspect/typed_input.ts";
+import { pinToNodeOptions, recordWithOnlyNode } from "../../cli/nodes.ts";
 import { findNode, findService } from "../../cli/services.ts";
 import { jsonLine, jsonText } from "../../cli/view/json.ts";
 import { redactedError } from "../../../runtime/base/model/outside_error.ts";
@@ -26,17 +26,20 @@ const JSON_WIDTH = 48;
 
 /** An event in a test call. Each event is sent to the page as one line of the response. */
 export type CallEvent =
+  /** The first event, so that a call which the user stops also has a link: the id of the call's trace. */
+  | { readonly trace: string }
   /** How the node was picked. */
   | { readonly decision: Decision }
   /** A value that the endpoint returned, as readable JSON. */
   | { readonly value: string }
   /** The name of a declared error, and its data as readable JSON. The error itself follows in the final event. */
   | { readonly declared: { readonly type: string; readonly data?: string } }
-  /** The final event: the error if the call failed, the call's duration in ms, and the id of its trace. */
-  | { readonly error?: unknown; readonly ms: number; readonly trace: string };
+  /** The final event: the error if the call failed, and the call's duration in ms. */
+  | { readonly error?: unknown; readonly ms: number };
 
 /**
- * Calls an endpoint, and streams the response as one {@link CallEvent} per line.
+ * Calls an endpoint on a node that knows all fields of the input, and streams the response as one {@link CallEvent} per
+ * line.
  *
  * @param request The page's request. It has `service`, `endpoint`, and `input` (or `inputs`, for a stream). `node` is a
  *   prefix of the id of the node to call. `token` replaces this process's token. `asJson` sends JSON, from which the
@@ -66,27 +69,35 @@ export async function streamTestCall(
   const { clock } = line.system;
   const disconnectController = new AbortController();
 
-  async function* run(): AsyncGenerator<CallEvent> {
-    const startedAt = clock.now();
+  async function* run(service: string, endpoint: string): AsyncGenerator<CallEvent> {
+    let startedAt = clock.now();
     const decisions: Decision[] = [];
     const drainDecisions = function* () {
       for (const decision of decisions.splice(0)) yield { decision };
     };
     let error: unknown;
     try {
-      const schema = await inputSchemaOf(line, {
-        service: service as string,
-        endpoint: endpoint as string,
-        node: chosenNode,
+      const typedInputs: readonly unknown[] = Array.isArray(inputs) ? inputs : [input];
+      // The call itself reports a service that is missing.
+      const records = await findService(mesh.registry, service, signal).catch(() => []);
+      // Ask each node, because a deployment may change a schema and keep the version.
+      const candidates = registeredNodesOf(records)
+        .filter(({ node }) => chosenNode === undefined || node.id === chosenNode.id).map(recordWithOnlyNode);
+      const { filters, description } = await nodesKnowingFields(line as CommandLineWithTimeout, candidates, {
+        endpoint,
+        inputs: typedInputs,
         signal,
       });
-      for (const item of Array.isArray(inputs) ? inputs : [input]) checkFields(item, schema);
-      const callInput = Array.isArray(inputs) ? toAsyncIterable(inputs) : input;
-      const call = mesh.call(service as string, endpoint as string, callInput, {
-        ...chosenNode && pinToNodeOptions(chosenNode),
-        ...asJson === true && { contentType: "application/json" },
+      // JSON cannot carry a set or a map, so such an input is converted here.
+      const schema = description?.inputAsJson;
+      const values = schema ? typedInputs.map((each) => fromTypedJson(each, schema)) : typedInputs;
+      yield { trace: traceId };
+      startedAt = clock.now();
+      const call = mesh.call(service, endpoint, Array.isArray(inputs) ? toAsyncIterable(values) : values[0], {
+        ...chosenNode ? pinToNodeOptions(chosenNode) : { filters },
+        ...asJson === true && !schema && { contentType: "application/json" },
         ...token === ""
-          ? tokenCallOptions(mesh, service as string)
+          ? tokenCallOptions(mesh, service)
           : { credentials: () => ({ authorization: `Bearer ${token}` }) },
         metadata,
         signal: AbortSignal.any([signal, disconnectController.signal]),
@@ -104,10 +115,10 @@ export async function streamTestCall(
     if (type !== undefined) {
       yield { declared: { type, ...data !== undefined && { data: jsonText(data, JSON_WIDTH) } } };
     }
-    yield { ...(error === undefined ? {} : { error }), ms: clock.now() - startedAt, trace: traceId };
+    yield { ...(error === undefined ? {} : { error }), ms: clock.now() - startedAt };
   }
 
-  const events = run();
+  const events = run(service, endpoint);
   const encoder = new TextEncoder();
   const body = new ReadableStream<Uint8Array>({
     async pull(controller) {
@@ -122,28 +133,6 @@ export async function streamTestCall(
   return new Response(body, {
     headers: { "content-type": "application/x-ndjson", "cache-control": "no-store" },
   });
-}
-
-/** Fetches the schema of an endpoint's input from the version of the chosen node, or else from the latest that has it. */
-async function inputSchemaOf(
-  line: CommandLine,
-  { service, endpoint, node, signal }: {
-    readonly service: string;
-    readonly endpoint: string;
-    readonly node: Node | undefined;
-    readonly signal: AbortSignal;
-  },
-): Promise<Schema | null | undefined> {
-  // The call itself reports a service that is missing.
-  const records = await findService(await line.registry(), service, signal).catch(() => []);
-  const record = records.findLast(({ nodes, endpoints }) =>
-    node === undefined
-      ? endpoints.length === 0 || endpoints.some(({ name }) => name === endpoint)
-      : nodes.some(({ id }) => id === node.id)
-  );
-  const description = record &&
-    (await describeRecord(line as CommandLineWithTimeout, record, signal)).describe;
-  return description?.endpoints.find(({ name }) => name === endpoint)?.input;
 }
 
 /**

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
+import { Method, Service } from "../../../mod.ts";
 import { readCommandLine } from "../../process/command_line.ts";
 import { testServiceOf } from "../../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
@@ -18,4 +20,29 @@ test("calls from the page carry the token of muon web, but never the owner's pro
     await (await streamTestCall(line, { service, endpoint }, new AbortController().signal)).text();
   }
   assert.deepEqual(sent, [[["authorization", "Bearer s3cret"]], []]);
+});
+
+test("a call goes only to a node that knows all its fields, also within one version, or is refused", async () => {
+  await using cluster = new VirtualCluster();
+  const { system, ...code } = cluster.options();
+  await using line = await readCommandLine([], { flags: {}, system, code });
+  const received: unknown[] = [];
+  for (const field of ["first", "second", "third"]) {
+    @Service("till")
+    class Till {
+      @Method({ input: z.object({ [field]: z.int().optional() }) })
+      charge(input: unknown) {
+        received.push(input);
+      }
+    }
+    await cluster.start((service) => service.handle(Till));
+  }
+  const call = async (input: unknown) => {
+    const request = { service: "till", endpoint: "Till.Charge", input };
+    return await (await streamTestCall(line, request, new AbortController().signal)).text();
+  };
+  const inputs = Array.from({ length: 4 }, () => [{ first: 1 }, { second: 2 }, { third: 3 }]).flat();
+  for (const input of inputs) await call(input);
+  assert.match(await call({ first: 1, third: 3 }), /The method has no field/);
+  assert.deepEqual(received, inputs);
 });

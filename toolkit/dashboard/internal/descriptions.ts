@@ -131,7 +131,7 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
   const { name: endpoint, metadata: { kind, stream }, request, response } = method;
   const inputSchema = endpointDescription === undefined
     ? schemaOfValueRecord(request)
-    : objectOrEmpty(endpointDescription.input);
+    : objectOrEmpty(endpointDescription.inputAsJson ?? endpointDescription.input);
   const isInputKnown = Object.keys(inputSchema).length > 0;
   return {
     endpoint,

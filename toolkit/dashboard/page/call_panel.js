@@ -9,9 +9,11 @@ import { requestLines } from "./asked.js";
 import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { bareToken, parseJsonExactly, useFields } from "./form.js";
 import { formatDuration } from "./format.js";
+import { useKeptState } from "./kept_state.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { RecordedInput } from "./recorded_input.js";
 import { nodesOf } from "./state.js";
+import { useTail } from "./tail.js";
 import { NodeChoiceExplanation } from "./why.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
@@ -44,13 +46,14 @@ const confirmedMethods = new Set();
  */
 export function CallPanel({ state, service, method, versions, recorded }) {
   const { endpoint, member } = method;
-  const [node, setNode] = useState(/** @type {NodeView | undefined} */ (undefined));
+  const form = JSON.stringify([service, endpoint, recorded?.values]);
+  const [node, setNode] = useKeptState(`node of ${form}`, /** @type {NodeView | undefined} */ (undefined));
   const { input, needsInput, kind, reads } =
     versions.find(({ version }) => version === node?.version)?.methods
       .find((each) => each.endpoint === endpoint) ?? method;
   const takesStream = kind === "client" || kind === "bidi";
   const root = input ?? {};
-  const { value, view } = useFields()({
+  const { value, view } = useFields(form)({
     name: takesStream ? "inputs" : "input",
     label: takesStream ? "Values" : "input",
     schema: takesStream ? STREAM_SCHEMA : root,
@@ -60,9 +63,12 @@ export function CallPanel({ state, service, method, versions, recorded }) {
   const formRef = useRef(/** @type {HTMLFormElement | null} */ (null));
   const recordedItemsText = recorded?.values.join(",\n") ?? "";
   const originalInput = takesStream ? `[${recordedItemsText}]` : recordedItemsText;
-  const [text, setText] = useState(originalInput);
+  const [text, setText] = useKeptState(`text of ${form}`, originalInput);
   const [token, setToken] = useState("");
-  const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
+  const [result, setResult] = useKeptState(
+    `result of ${form}`,
+    /** @type {Result | undefined} */ (undefined),
+  );
   const [runningCall, setRunningCall] = useState(/** @type {AbortController | undefined} */ (undefined));
   const [isConfirming, setConfirming] = useState(false);
   useEffect(() => () => runningCall?.abort(), [runningCall]);
@@ -76,6 +82,13 @@ export function CallPanel({ state, service, method, versions, recorded }) {
     /** @type {Result} */
     let currentResult = { values: [], count: 0 };
     setResult(currentResult);
+    // Draw once for each frame, because a stream may be much faster than the page.
+    let frame = 0;
+    const draw = () => {
+      cancelAnimationFrame(frame);
+      frame = 0;
+      setResult(currentResult);
+    };
     try {
       const inputValue = recorded === undefined ? value : parseJsonExactly(text);
       // The node restores dates, bytes and bigints, which a schema marks with `x-type`, only from JSON.
@@ -93,16 +106,17 @@ export function CallPanel({ state, service, method, versions, recorded }) {
           count: currentResult.count + 1,
           values: [...currentResult.values, event.value].slice(-MAX_SHOWN_VALUES),
         };
-        setResult(currentResult);
+        frame ||= requestAnimationFrame(draw);
       }
     } catch (error) {
       if (!stop.signal.aborted) {
-        setResult({
+        currentResult = {
           ...currentResult,
           error: { status: error.isPassing ? "unavailable" : "refused", detail: error.message },
-        });
+        };
       }
     }
+    draw();
     setRunningCall(undefined);
   };
   const submit = (/** @type {Event} */ event) => {
@@ -171,11 +185,9 @@ export function CallPanel({ state, service, method, versions, recorded }) {
 
 /** @param {{ result: Result, isRunning: boolean }} props */
 function CallResponse({ result, isRunning }) {
-  const { values, count, error, declared, decision, ms, trace } = result;
-  const listRef = useRef(/** @type {HTMLElement | null} */ (null));
-  useEffect(() => {
-    if (listRef.current !== null) listRef.current.scrollTop = listRef.current.scrollHeight;
-  }, [count]);
+  const { count, error, declared, decision, ms, trace } = result;
+  const { shown, box } = useTail(result, { isSliding: isRunning && count > MAX_SHOWN_VALUES });
+  const { values } = shown;
   const statusText = error !== undefined
     ? declared === undefined ? error.status : `${declared.type} (${error.status})`
     : ms !== undefined
@@ -200,9 +212,9 @@ function CallResponse({ result, isRunning }) {
         </div>
       `}
       ${values.length > 0 && html`
-        <div class="values" ref=${listRef} tabindex="0" role="region" aria-label="Response">
+        <div class="values" ...${box} tabindex="0" role="region" aria-label="Response">
           ${values.map((text, at) =>
-            html`<${HighlightedJson} key=${count - values.length + at} text=${text} />`
+            html`<${HighlightedJson} key=${shown.count - values.length + at} text=${text} />`
           )}
         </div>
       `}
@@ -252,8 +264,10 @@ export function shellCommandOf({ service, member, node = "" }, input) {
     Object.entries(input).every(([key, value]) => /^\w+$/.test(key) && typeof value !== "object");
   if (isPlain) {
     for (const [key, value] of Object.entries(input)) {
+      // Write a line break as JSON, because the console's field would join the lines.
+      const isPlainText = typeof value === "string" && !/\p{Cc}/u.test(value);
       words.push(
-        quoteForShell(typeof value === "string" ? `${key}=${value}` : `${key}:=${JSON.stringify(value)}`),
+        quoteForShell(isPlainText ? `${key}=${value}` : `${key}:=${JSON.stringify(value)}`),
       );
     }
   } else if (input !== undefined) words.push(quoteForShell(JSON.stringify(input)));

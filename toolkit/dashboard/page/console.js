@@ -6,7 +6,9 @@
 
 import { requestLines } from "./asked.js";
 import { ActionButton, ConfirmPrompt } from "./buttons.js";
+import { useKeptState } from "./kept_state.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
+import { useTail } from "./tail.js";
 
 /** The most characters of output that the page retains. */
 const MAX_OUTPUT_LENGTH = 200_000;
@@ -14,6 +16,7 @@ const MAX_OUTPUT_LENGTH = 200_000;
 const RENDER_INTERVAL = 200;
 /** Width of a character of the output, in px. */
 const CHARACTER_WIDTH = 7.6;
+const OMISSION = "… earlier output is left out\n";
 const EXAMPLE_COMMANDS = ["list", "health", "stats", "doctor", "help"];
 
 /** @type {string[]} The history of commands, latest first. */
@@ -22,14 +25,17 @@ const commandHistory = [];
 /** @typedef {{ text: string, output: string, code?: number, confirm?: string }} Run */
 
 export function Console() {
-  const [run, setRun] = useState(/** @type {Run | undefined} */ (undefined));
+  const [run, setRun] = useKeptState("console", /** @type {Run | undefined} */ (undefined));
   const [runController, setRunController] = useState(/** @type {AbortController | undefined} */ (undefined));
   const inputRef = useRef(/** @type {any} */ (null));
-  const outputRef = useRef(/** @type {HTMLElement | null} */ (null));
   const historyIndexRef = useRef(-1);
   useEffect(() => () => runController?.abort(), [runController]);
   useLayoutEffect(() => inputRef.current.focus(), []);
-  useEffect(() => outputRef.current?.scrollTo(0, run?.code === undefined ? 1e9 : 0), [run]);
+  const output = run?.output ?? "";
+  const { shown, box } = useTail(output, {
+    isSliding: runController !== undefined && output.startsWith(OMISSION),
+    showsStart: run?.code !== undefined,
+  });
 
   const start = async (/** @type {string} */ text, confirmed = false) => {
     runController?.abort();
@@ -123,7 +129,7 @@ export function Console() {
             <//>
           `}
           ${run.output &&
-            html`<pre class="values" ref=${outputRef} tabindex="0" role="region" aria-label="Output">${run.output}</pre>`}
+            html`<pre class="values" ...${box} tabindex="0" role="region" aria-label="Output">${shown}</pre>`}
         </div>
       `}
     </section>
@@ -140,7 +146,7 @@ function appendOutput(output, more) {
   // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each table.
   const text = (output + more).split("\x1b[H\x1b[2J").pop() ?? "";
   if (text.length <= MAX_OUTPUT_LENGTH) return text;
-  return `… earlier output is left out\n${text.slice(-MAX_OUTPUT_LENGTH).replace(/^.*\n(?=.)/, "")}`;
+  return `${OMISSION}${text.slice(-MAX_OUTPUT_LENGTH).replace(/^.*\n(?=.)/, "")}`;
 }
 
 /**

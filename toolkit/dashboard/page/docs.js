@@ -69,7 +69,7 @@ function Operation({ verb, path, operation, root, token }) {
   const headerSchemes = logins.some((names) => names.every((name) => schemes[name].scheme === "bearer"))
     ? []
     : [...new Set(logins.flat())].map((name) => schemes[name]).filter((scheme) => scheme.in === "header");
-  const fieldAt = useFields();
+  const fieldAt = useFields(`${verb} ${path}`);
   const parameters = [...operation.parameters ?? [], ...headerSchemes].map((parameter, at) => {
     const { name, in: place, required, description, content } = parameter;
     const schema = parameter.schema ?? content?.["application/json"].schema ?? { type: "string" };

@@ -5,7 +5,8 @@
  * @module
  */
 
-import { html, useState } from "./preact.js";
+import { useKeptState } from "./kept_state.js";
+import { html } from "./preact.js";
 
 /** @typedef {Readonly<Record<string, any>>} Schema */
 
@@ -36,6 +37,10 @@ const NUMBER_PATTERN = /^ *-?((0|[1-9]\d*)(\.\d+)?|\.\d+)(e[+-]?\d+)? *$/i;
 /** What an empty field can stand for, by its label. */
 const EMPTY_VALUES = /** @type {Schema} */ ({ "left out": undefined, null: null, "empty text": "" });
 const JSON_HINT = 'JSON, with texts in "quotes"';
+const COLLECTION_HINTS = /** @type {Schema} */ ({
+  Set: 'a set, as a JSON list such as ["a", "b"]',
+  Map: 'a map, as JSON such as {"a": 1}, or as pairs such as [[1, "a"]]',
+});
 const FORMAT_HINTS = /** @type {Schema} */ ({
   Date: "such as 2030-01-31 or 2030-01-31T12:00:00Z",
   Uint8Array: "base64, or a file",
@@ -96,12 +101,13 @@ function simplifySchema(schema = {}, root) {
 }
 
 /**
- * A hook that keeps the texts of a form.
+ * A hook that keeps the texts of a form, also while another page is shown.
  *
+ * @param {string} form Tells the form from all others.
  * @returns {(place: Place) => Field}
  */
-export function useFields() {
-  const [texts, setTexts] = useState({});
+export function useFields(form) {
+  const [texts, setTexts] = useKeptState(`texts of ${form}`, {});
   return (place) =>
     fieldAt(place, texts, (name, text) => setTexts((before) => ({ ...before, [name]: text })));
 }
@@ -205,7 +211,7 @@ export function fieldAt(place, texts, setText) {
       area.setSelectionRange(beforeCaret.length, beforeCaret.length);
     });
   };
-  const formatHint = isJson ? JSON_HINT : FORMAT_HINTS[type] ?? rangeHintOf(schema);
+  const formatHint = isJson ? COLLECTION_HINTS[type] ?? JSON_HINT : FORMAT_HINTS[type] ?? rangeHintOf(schema);
   const hint = [schema.description, formatHint].filter(Boolean).join("; ");
   const control = {
     id,

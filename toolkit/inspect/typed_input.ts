@@ -1,0 +1,48 @@
+/**
+ * Converts an input that a person has typed as JSON to the values that a method takes.
+ *
+ * @module
+ */
+
+import { isPlainObject } from "../../os/shared/freeze.ts";
+import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
+import { type Schema, Shape } from "../../runtime/base/schema/json_shape.ts";
+
+/**
+ * Returns the input with dates, bytes, bigints, sets and maps where its schema has them. It may change the given value.
+ *
+ * @throws {MuonError} `invalid_argument`, if a text for bytes is not base64.
+ */
+export function fromTypedJson(input: unknown, schema: Schema): unknown {
+  const shape = Shape.of(schema);
+  return withCollections(withNativeTypes(shape, input), shape);
+}
+
+function withCollections(value: unknown, shape: Shape | undefined): unknown {
+  if (!shape?.contains(isCollection)) return value;
+  if (Array.isArray(value)) {
+    const items = value.map((item, index) => withCollections(item, shape.item(index)));
+    if (needs(shape, "Set", "array")) return new Set(items);
+    return needs(shape, "Map", "array") && items.every(isPair) ? new Map(items) : items;
+  }
+  if (!isPlainObject(value)) return value;
+  const objectShape = shape.narrowed(value);
+  const entries = Object.entries(value).map(([key, inner]) =>
+    [key, withCollections(inner, objectShape.field(key) ?? objectShape.others)] as const
+  );
+  return needs(shape, "Map", "object") ? new Map(entries) : Object.fromEntries(entries);
+}
+
+function isCollection({ members }: Shape): boolean {
+  return members.some((member) => member["x-type"] === "Set" || member["x-type"] === "Map");
+}
+
+/** Whether the shape has this collection, and no other member of a union that takes the JSON value as it is. */
+function needs({ members }: Shape, collection: "Set" | "Map", jsonType: "array" | "object"): boolean {
+  return members.some((member) => member["x-type"] === collection) &&
+    !members.some((member) => member.type === jsonType && member["x-type"] === undefined);
+}
+
+function isPair(item: unknown): item is [unknown, unknown] {
+  return Array.isArray(item) && item.length === 2;
+}
