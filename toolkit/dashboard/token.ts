@@ -7,6 +7,7 @@
 import { OptionError } from "../../runtime/config/settings.ts";
 import { UserKey } from "../../runtime/base/system/user_key.ts";
 import type { CommandLine } from "../process/command_line.ts";
+import { checkTokenLength } from "../serving/token_length.ts";
 
 /** The flag of the commands that serve the dashboard. */
 export const WEB_TOKEN_FLAG = {
@@ -25,7 +26,7 @@ export interface DashboardAccess {
  * Returns the given token, or else one that is derived from the user's key, and so outlasts a restart.
  *
  * @param given The value of `--web_token`.
- * @throws {OptionError} If the variable is empty, as when a secret could not be read.
+ * @throws {OptionError} If the token is too short, or the variable is empty, as when a secret could not be read.
  * @throws {MuonError} `failed_precondition` if the user's key file cannot be used.
  */
 export async function dashboardAccess(
@@ -38,6 +39,7 @@ export async function dashboardAccess(
       "export MUON_WEB_TOKEN=$(openssl rand -hex 16), or unset it",
     );
   }
+  checkTokenLength({ system }, "web_token", given);
   const asksForCertificate = options.tls?.clientCa !== undefined && tlsEnabled !== false;
   if (given !== undefined || asksForCertificate) return { token: given, linkTo: (url) => url };
   const token = await new UserKey(system, "dashboard").secret();

@@ -25,6 +25,12 @@ test("a given token is not printed, and an empty variable is refused", async () 
   await assert.rejects(accessOn({ env }), /MUON_WEB_TOKEN is empty/);
 });
 
+test("a short token is refused under the name of the flag or the variable that has it", async () => {
+  const env = { MUON_WEB_TOKEN: GIVEN.slice(1) };
+  await assert.rejects(accessOn({ env }, {}, GIVEN.slice(1)), /: MUON_WEB_TOKEN must have at least 16/);
+  await assert.rejects(accessOn({ env }, {}, "other"), /: --web_token must have at least 16/);
+});
+
 test("only client certificates that are in force replace the token", async () => {
   const options = { tls: { clientCa: "ca" } };
   assert.equal((await accessOn({}, { options })).token, undefined);

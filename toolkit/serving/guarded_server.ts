@@ -25,12 +25,10 @@ import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import { OptionError, withOptionErrors } from "../../runtime/config/settings.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { ServerMonitoring } from "./ops.ts";
+import { checkTokenLength } from "./token_length.ts";
 import { pathOf } from "../../web/rest/entry_checks.ts";
 import { isReadinessProbe, readinessResponse } from "../../web/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
-
-/** The fewest characters that a token may have. */
-const MIN_TOKEN_LENGTH = 16;
 
 /** A server behind a {@link Guard}. Disposing it closes the port. */
 export interface GuardedServer extends AsyncDisposable {
@@ -234,7 +232,7 @@ function guardedProtocol(
  * @throws {OptionError} As {@link serveGuarded}.
  */
 export async function checkListening(
-  { options, tlsEnabled: enabled }: Pick<CommandLine, "options" | "tlsEnabled">,
+  { system, options, tlsEnabled: enabled }: Pick<CommandLine, "system" | "options" | "tlsEnabled">,
   { name, address, addressFlag: flag = `--${name}_address`, token, authenticates = false }: GuardOptions & {
     readonly address: string;
     readonly addressFlag?: string | undefined;
@@ -257,12 +255,7 @@ export async function checkListening(
   const tls = isLocal && !asksForCertificate && enabled !== true
     ? undefined
     : await withOptionErrors(() => listenTls(options.tls, { enabled }), "muon help flags");
-  if (token !== undefined && token.length < MIN_TOKEN_LENGTH) {
-    throw new OptionError(
-      `--${name}_token must have at least ${MIN_TOKEN_LENGTH} characters`,
-      `--${name}_token $(openssl rand -hex 16)`,
-    );
-  }
+  checkTokenLength({ system }, `${name}_token`, token);
   if (!isLocal && token === undefined && !asksForCertificate && !authenticates) {
     throw new OptionError(
       `Will not listen on ${address} without a token: everyone on that network could use it`,
