@@ -12,7 +12,11 @@ class Signups {
   async welcome(_, flow) {
     await flow.step("resetToken", () => "s3cret");
     await flow.step("link", () => "https://shop.example/confirm?code=s3cret");
-    const progress = { done: 77, token: "s3cret", link: "https://files.example/a?X-Amz-Signature=s3cret" };
+    const progress = {
+      done: 77,
+      uploadToken: "s3cret",
+      link: "https://files.example/a?X-Amz-Signature=s3cret",
+    };
     await flow.step("upload", (ctx) => reportProgress(ctx, progress));
   }
 }
@@ -43,7 +47,7 @@ test("the dashboard, the command and the bot show a run without its secrets, and
     await runMuon("bot", { code: options, stdin: "workflows signups welcome ada\n" }),
   ];
   for (const text of progressTexts) {
-    assert.match(text, /"done":77,"token":"\[redacted\]","link":"[^"]*=\[redacted\]"/);
+    assert.match(text, /"done":77,"uploadToken":"\[redacted\]","link":"[^"]*=\[redacted\]"/);
   }
-  assert.equal((await run.status()).progress.token, "s3cret");
+  assert.equal((await run.status()).progress.uploadToken, "s3cret");
 });

@@ -31,7 +31,7 @@ export type BulkAction = typeof BULK_ACTIONS[number];
 export type PauseAction = typeof PAUSE_ACTIONS[number];
 
 /** The response to the change of one run. */
-export interface RunChangeResponse {
+export interface RunChangeResponse extends Pick<WorkflowSummary, "pausedAt"> {
   /** Id of the run. */
   readonly id: string;
 }
@@ -66,7 +66,7 @@ export type OperatorAction = keyof OperatorResponses;
 export interface RunCriteria {
   /** Only runs whose ids begin with this prefix. */
   readonly prefix?: string | undefined;
-  /** Only runs in this state. A `queued` run also matches its stored state, such as `running`. */
+  /** Only runs in this state. A queued run matches only `queued`, because it is shown with that state. */
   readonly state?: RunState | "queued" | undefined;
   /** Only runs that have failed or are blocked in this step. */
   readonly step?: string | undefined;
@@ -252,6 +252,8 @@ export interface TimedTask extends OpenTask {
   readonly outcome: "open" | "ok" | "failed" | "timeout" | "dropped";
   /** When the task began. For a step, this is when its first attempt began. */
   readonly began: number;
+  /** Whether the task has no recorded attempt, and no node works on its run. @default {false} */
+  readonly isWaitingToBegin?: true;
   /** When the task ended. @default {the task is open} */
   readonly ended?: number | undefined;
   /** Number of attempts that have failed. */
@@ -265,7 +267,8 @@ export interface TimedTask extends OpenTask {
 }
 
 /** One run, without its input and the outputs of its steps. */
-export interface RunDetails extends RunStatus, RunAccount, Pick<RunUpdate, "queued"> {
+export interface RunDetails
+  extends RunStatus, RunAccount, Pick<RunUpdate, "queued">, Pick<WorkflowSummary, "pausedAt"> {
   /** The current time on the node that responds. */
   readonly now: number;
   /** Whether somebody has canceled the run. It may still be undoing. */

@@ -127,7 +127,7 @@ async function changePause(
 }
 
 async function changeRun(
-  { parts: { runs, log, workflow: { service } }, operations }: Engine,
+  { parts: { runs, log, pause, workflow: { service } }, operations }: Engine,
   action: BulkAction | "resumeWithNewKey",
   run: Pick<OperatorRequest, "force"> & { readonly id: string },
 ): Promise<RunChangeResponse> {
@@ -146,12 +146,21 @@ async function changeRun(
       );
     }
   }
+  // Read the pause first, so that a failed read does not hide a change that has been made.
+  const pauseField = action === "delete" ? {} : pauseFieldOf(await pause.read());
   await operations[action](run, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
-  return { id: publicId(id) };
+  return { id: publicId(id), ...pauseField };
 }
 
-async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
+function pauseFieldOf({ isPaused, since }: PauseState): Pick<RunDetails, "pausedAt"> {
+  return isPaused ? { pausedAt: since } : {};
+}
+
+async function detailsOf(
+  { parts: { runs, pause, system }, worker }: Engine,
+  id: string,
+): Promise<RunDetails> {
   const storedRun = await runs.getExisting(id);
   const { head: runRecord } = storedRun;
   const openTasksInMemory = worker.slots?.executionOf(storedRun)?.openTasks();
@@ -162,9 +171,8 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
   // list in the run record may be older than the journal.
   const isOpenListComplete = (openTasksInMemory !== undefined || runRecord.state === "waiting") &&
     openTasks.length < MAX_LISTED_OPEN_TASKS;
-  const allTasks = isOpenListComplete
-    ? withClosedPauses(timeLineOf(facts, openTasks), openTasks)
-    : timeLineOf(facts, openTasks);
+  const timeLine = timeLineOf(facts, openTasks, { isIdle: runRecord.owner === undefined });
+  const allTasks = isOpenListComplete ? withClosedPauses(timeLine, openTasks) : timeLine;
   const openNames = new Set(openTasks.map(({ name }) => name));
   const tasks = allTasks.filter(({ name }, index) =>
     index >= allTasks.length - MAX_TIMELINE_TASKS || openNames.has(name)
@@ -177,6 +185,7 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
     ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, storedRun) } }),
     now: Math.floor(system.clock.wall()),
     ...isQueued(runRecord, system.clock.wall()) && { queued: true },
+    ...runRecord.ended === undefined && pauseFieldOf(await pause.read()),
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,
     ...stepAwaitingOperator(runRecord, facts) && { takesNoEffect: true },

@@ -78,9 +78,7 @@ export function matchesCriteria(
   now: number,
 ): boolean {
   const { id, head: runRecord } = stored;
-  if (state === "queued" ? !isQueued(runRecord, now) : state !== undefined && runRecord.state !== state) {
-    return false;
-  }
+  if (state !== undefined && state !== (isQueued(runRecord, now) ? "queued" : runRecord.state)) return false;
   // Treat a negative age as 0, because the clock of the node that ended the run may be ahead.
   if (
     olderThan !== undefined &&

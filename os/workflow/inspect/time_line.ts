@@ -17,8 +17,13 @@ const MAX_LISTED_FAILURES = 20;
  *
  * @param openTasks The open tasks, according to the run record or the run's owner. They are needed because a step has
  *   no journal entry until its first attempt has ended.
+ * @param options `isIdle` means that no node works on the run, so a task without a journal entry is not under way.
  */
-export function timeLineOf(facts: readonly JournalEntry[], openTasks: readonly OpenTask[] = []): TimedTask[] {
+export function timeLineOf(
+  facts: readonly JournalEntry[],
+  openTasks: readonly OpenTask[] = [],
+  { isIdle = false }: { readonly isIdle?: boolean } = {},
+): TimedTask[] {
   const tasksByKey = new Map<string, TimedTask>();
   for (const journalEntry of facts) {
     if ("name" in journalEntry) {
@@ -38,7 +43,14 @@ export function timeLineOf(facts: readonly JournalEntry[], openTasks: readonly O
     const recordedTask = tasksByKey.get(taskKeyOf(task));
     if (recordedTask?.outcome === "open") tasksByKey.set(taskKeyOf(task), { ...task, ...recordedTask });
     else if (recordedTask === undefined && began !== undefined) {
-      tasksByKey.set(taskKeyOf(task), { ...task, outcome: "open", began, failures: 0, failedAt: [] });
+      tasksByKey.set(taskKeyOf(task), {
+        ...task,
+        outcome: "open",
+        began,
+        failures: 0,
+        failedAt: [],
+        ...isIdle && { isWaitingToBegin: true },
+      });
     }
   }
   return [...tasksByKey.values()].sort((a, b) => a.began - b.began);

@@ -210,17 +210,17 @@ async function actOnRun(
       outputPath,
     );
   } else {
-    await operatorClient.sendRequest(deployedWorkflow, {
+    const { pausedAt } = await operatorClient.sendRequest(deployedWorkflow, {
       action,
       id: runId,
       account,
       noEffect: stepHadNoEffect || undefined,
       force: force || undefined,
     });
-    io.out(
-      `${
-        io.json ? jsonLine({ action, id: runId }) : `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}`
-      }\n`,
-    );
+    const pauseNote = pausedAt === undefined
+      ? ""
+      : ". The workflow is paused, so no step begins before the pause ends";
+    const text = `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}${pauseNote}`;
+    io.out(`${io.json ? jsonLine({ action, id: runId, pausedAt }) : text}\n`);
   }
 }

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { definitionOf, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { once, reportProgress, Workflow, workflows } from "../../../os/mod.ts";
+import { sleep } from "../../../plugin.ts";
 import { UNLISTED } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
@@ -101,6 +102,42 @@ test("a workflow is paused and resumed past a dead node, is a finding, and shows
     "waiting",
   ]);
   assert.doesNotMatch((await cluster.muon("doctor")).out, /paused/);
+});
+
+test("the runs of a paused workflow say so, and each is listed only under the state that it shows", async () => {
+  await using cluster = new VirtualCluster();
+  const Shop = shopWith(async (_, flow) => {
+    if (flow.id === "blocked") throw new Error("a bug");
+    await flow.step("charge", () => sleep(cluster.clock, 5_000));
+    await flow.step("ship", () => {});
+  });
+  const service = await cluster.start((one) => one.handle(Shop), { log: SILENT });
+  const run = workflows(service, "shop").order;
+  const muon = async (line) => (await cluster.muon(`workflows ${line}`)).out;
+  const idsIn = async (state) =>
+    (await json(cluster, `workflows shop order --state ${state}`)).runs.map(({ id }) => id);
+  for (const id of ["begun", "blocked"]) await run(id).start();
+  await cluster.clock.advance(1);
+  await muon("pause shop order");
+  assert.deepEqual([await idsIn("running"), await idsIn("queued")], [["begun"], []]);
+  await run("new").start();
+  await cluster.clock.advance(10_000);
+
+  assert.deepEqual(await idsIn("queued"), ["begun", "new"]);
+  for (const state of ["running", "waiting"]) {
+    assert.deepEqual(await idsIn(state), []);
+    await muon(`cancel shop order --state ${state} --yes`);
+  }
+  assert.match(
+    await muon("shop order begun"),
+    /^begun {2}queued\npaused +the workflow is paused since 20[^]*\nstep charge .*█.* ok\nstep ship +\S+ +– +waits to begin\n/,
+  );
+  assert.match(await muon("resume shop order blocked"), /The workflow is paused, so no step begins/);
+  assert.match(await muon("shop order blocked"), /next try +after the pause/);
+  await muon("resume shop order");
+  await cluster.clock.advance(10_000);
+  assert.deepEqual(await idsIn("done"), ["begun", "new"]);
+  assert.doesNotMatch(await muon("shop order blocked"), /pause/);
 });
 
 test("a workflow is paused and resumed while its nodes are down, but only in a store that has its runs", async () => {

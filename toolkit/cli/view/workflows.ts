@@ -231,14 +231,15 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
   const detailLines = Object.entries({
     reason,
     progress: JSON.stringify(run.progress),
+    paused: run.pausedAt && `the workflow is paused since ${dateText(run.pausedAt)}`,
     account: run.account,
     parent: run.parent && showRunCommandOf(serviceName, run.parent),
     started: `${dateText(startedAt)}, with version ${version}`,
     restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
     ended: endedAt && `${dateText(endedAt)}, after ${durationText(endedAt - startedAt)}`,
     kept: endedAt && dueAt && `until ${dateText(dueAt)}`,
-    "next try": state === "blocked" && (dueAt === undefined ? "when it is resumed" : dateText(dueAt)),
-    begins: state === "waiting" && tasks.length === 0 && dueAt && dateText(dueAt),
+    "next try": state === "blocked" && (dueAt === undefined ? "when it is resumed" : dueText(dueAt, run)),
+    begins: state === "waiting" && tasks.length === 0 && dueAt && dueText(dueAt, run),
     unread: unreadSignals.join(", "),
     trace: traceId && `muon trace ${traceId}`,
   }).flatMap(([name, detailText]) => detailText ? `${dim(name.padEnd(10))}${sanitize(detailText)}\n` : []);
@@ -256,8 +257,9 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
   const tableRows = tasks.map((task): Cell[] => [
     `${task.type} ${task.name}`,
     `+${durationText(task.began - startedAt)}`,
-    durationText((task.ended ?? run.now) - task.began),
-    timelineBarOf(task, run),
+    ...task.isWaitingToBegin
+      ? ["–", ""]
+      : [durationText((task.ended ?? run.now) - task.began), timelineBarOf(task, run)],
     task.outcome === "failed" ? { text: taskResultText(task), colour: "red" } : taskResultText(task),
   ]);
   const omittedTasksNote = omittedTaskCount === 0
@@ -271,6 +273,12 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
   return `${heading}\n${formatTable(columns, tableRows, { io })}${omittedTasksNote}${
     childRunLines.length === 0 ? "" : `\n${childRunLines.join("")}`
   }`;
+}
+
+/** Says when a run continues. A time that has passed is not shown, because the run has not continued then. */
+function dueText(dueAt: number, { now, pausedAt }: RunDetails): string {
+  if (dueAt > now) return dateText(dueAt);
+  return pausedAt === undefined ? "when a node is free" : "after the pause";
 }
 
 /** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
@@ -294,6 +302,7 @@ function timelineBarOf(
 
 function taskResultText(task: TimedTask): string {
   const { outcome, signal: signalName, failures: failedAttemptCount, reason } = task;
+  if (task.isWaitingToBegin) return "waits to begin";
   const awaitedDescription = awaitedText(task);
   const openStatusText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
   const outcomeText = outcome === "open"

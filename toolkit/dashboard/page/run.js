@@ -40,12 +40,13 @@ export function stateTag({ state, queued }) {
 /**
  * Describes what an open task is waiting for.
  *
- * @param {OpenTask} task
+ * @param {OpenTask & Pick<TimedTask, "isWaitingToBegin">} task
  * @param {{ state: string, now: number }} run
  */
-export function describeWait({ type, signals, until = 0, child }, { state, now }) {
+export function describeWait({ type, signals, until = 0, child, isWaitingToBegin }, { state, now }) {
   if (child) return "waits for its child";
   if (state === "blocked" && (type === "step" || type === "undo")) return "blocked";
+  if (isWaitingToBegin) return "waits to begin";
   if (!signals && until <= now) return until ? "is due" : "open";
   return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${
     until > now ? ` until ${formatDateTime(until)}` : ""
@@ -101,6 +102,15 @@ export function Run({ names }) {
           onYes=${actionHandler(question)} onNo=${() => setQuestion(undefined)}>${QUESTIONS[question][0]}<//>
       `}
       ${problem && html`<p class="empty broken" role="alert">${problem}</p>`}
+      ${run === undefined && !problem && html`<p class="empty">Looking for the run…</p>`}
+      ${run?.pausedAt && html`
+        <p class="empty" role="status">
+          ${`The workflow is paused since ${formatDateTime(run.pausedAt)}. `}
+          ${(run.due ?? Infinity) <= run.now
+            ? "This run continues after the pause."
+            : "No step begins before the pause ends."}
+        </p>
+      `}
       ${run && runSummaryOf(run, names.service)}
     </section>
     ${run && run.tasks.length > 0 && timeLineOf(run, names.service)}
@@ -127,8 +137,8 @@ function runSummaryOf(run, service) {
     Ended: ended && `${formatDateTime(ended)}, after ${formatLongDuration(ended - started)}`,
     Canceled: canceled && !ended && "It ends when its steps are undone",
     "Kept until": ended && due && formatDateTime(due),
-    "Next try": state === "blocked" && (due ? formatDateTime(due) : "When it is resumed"),
-    Begins: state === "waiting" && tasks.length === 0 && due && formatDateTime(due),
+    "Next try": state === "blocked" && (due ? dueText(due, run) : "When it is resumed"),
+    Begins: state === "waiting" && tasks.length === 0 && due && dueText(due, run),
     "Unread signals": unread.join(", "),
     Trace: trace && html`<a href=${`#/calls/${trace}`}><code>${trace}</code></a>`,
   }).map(([name, value]) =>
@@ -138,6 +148,17 @@ function runSummaryOf(run, service) {
     `
   );
   return html`<dl>${facts}</dl>`;
+}
+
+/**
+ * Says when a run continues. A time that has passed is not shown, because the run has not continued then.
+ *
+ * @param {number} due
+ * @param {RunDetails} run
+ */
+function dueText(due, { now, pausedAt }) {
+  if (due > now) return formatDateTime(due);
+  return pausedAt ? "After the pause" : "When a node is free";
 }
 
 /**
@@ -165,11 +186,12 @@ function timeLineOf({ tasks, omitted, ended, now, state }, service) {
         </p>
         <div class="track" title=${`From ${formatDateTime(began)}`}>
           ${until > now && renderTimelineBar("ahead", now, until)}
-          ${renderTimelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
+          ${!task.isWaitingToBegin &&
+            renderTimelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
           ${failedAt.map((time) => renderTimelineBar("failed", time))}
           ${ended === undefined && renderTimelineBar("now", now)}
         </div>
-        <span class="number">${formatLongDuration(end - began)}</span>
+        <span class="number">${task.isWaitingToBegin ? "–" : formatLongDuration(end - began)}</span>
       </li>
     `;
   });
