@@ -361,10 +361,10 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
 function queryIn(input: unknown): LetterQuery | undefined {
   const { only } = Object(input);
   if (only === undefined) return undefined;
-  const { id, topic, queue, force, counted } = Object(only);
+  const { id, topic, queue, force, whole, counted } = Object(only);
   if (typeof id === "string" && [topic, queue].every((text) => typeof (text ?? "") === "string")) {
     const limit = counted && { counted: { count: Number(counted.count), newest: Number(counted.newest) } };
-    return { id, topic, queue, ...force === true && { force }, ...limit };
+    return { id, topic, queue, ...force === true && { force }, ...whole === true && { whole }, ...limit };
   }
   throw ownError("invalid_argument", '"only" takes { "id", "topic", "queue" }, of which "id" is required');
 }

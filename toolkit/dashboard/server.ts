@@ -26,7 +26,7 @@ import { WorkflowOperatorClient } from "../inspect/workflows.ts";
 import { appRoutesOf } from "./internal/app_routes.ts";
 import { streamTestCall, tokenCallOptions } from "./internal/call.ts";
 import { runInConsole } from "./internal/console.ts";
-import { readLetterPage, redeliver } from "./internal/dead_letters.ts";
+import { readLetterEvent, readLetterPage, redeliver } from "./internal/dead_letters.ts";
 import type { MeshMonitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
 import { operateQueue } from "./internal/queues.ts";
@@ -62,6 +62,7 @@ type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>
  * | `GET /-/trace?id=` | a trace, also one that the updates have left out |
  * | `GET /-/lines?words=&level=&service=&before=` | a page of log lines |
  * | `GET /-/letters?skip=` | a page of dead letters |
+ * | `GET /-/letter?id=` | the whole event of a dead letter |
  * | `GET /-/signed-in` | whether the browser has signed in with the token, and so can sign out |
  * | `POST /-/call` | calls a method, and streams the events of the call, one JSON object per line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
@@ -100,6 +101,8 @@ export function createDashboardHandler(
       jsonResponse(
         await readLetterPage(line, Math.max(0, Number(url.searchParams.get("skip")) || 0), signal),
       ),
+    "GET /-/letter": async ({ signal }, url) =>
+      jsonResponse(await readLetterEvent(line, url.searchParams.get("id") ?? "", signal)),
     "GET /-/signed-in": ({ headers }) => jsonResponse(/\bmuon_web_\d*=/.test(headers.get("cookie") ?? "")),
     "POST /-/call": async (request) => await streamTestCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),

@@ -202,12 +202,13 @@ async function deadLetterFilterFor(
   };
 }
 
-function queryOf({ id = "all", topic, queue, force, counted }: LetterQuery): LetterQuery {
+function queryOf({ id = "all", topic, queue, force, whole, counted }: LetterQuery): LetterQuery {
   return {
     id,
     ...topic !== undefined && { topic },
     ...queue !== undefined && { queue },
     ...force && { force },
+    ...whole && { whole },
     ...counted && { counted },
   };
 }

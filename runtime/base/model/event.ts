@@ -105,6 +105,8 @@ export interface LetterQuery {
   readonly queue?: string | undefined;
   /** Whether a redelivery includes the dead letters that are 30 days old. @default {false} */
   readonly force?: boolean | undefined;
+  /** Whether a list of one dead letter has its whole event. @default {it has the event's beginning} */
+  readonly whole?: boolean | undefined;
   /** Limits a change to the dead letters that were counted for a question. @default {those that exist at its start} */
   readonly counted?: CountedLetters | undefined;
 }

@@ -18,16 +18,21 @@ import { redact } from "../../base/log/redact.ts";
 import { text, utf8 } from "../../base/util/bytes.ts";
 import { fnv1a64 } from "../../base/util/fnv.ts";
 
-/** The maximum number of characters of an event or a reason that are shown. */
-const MAX_EXCERPT_LENGTH = 2_000;
-/** How many characters of a text are searched for secrets. Searching megabytes would block the process for seconds. */
-const MAX_SEARCHED_LENGTH = 32_000;
+/**
+ * How many characters of an event or a reason are `shown` in a list, and how many are `searched` for secrets. Searching
+ * megabytes would block the process for seconds.
+ */
+const EXCERPT_LIMITS = { shown: 2_000, searched: 32_000 };
+/** The same limits for a single event that is read whole. */
+const WHOLE_EVENT_LIMITS = { shown: 500_000, searched: 500_000 };
 /** Ends a URL's password, a JSON string and a JSON pair, so that a secret which the cut leaves open is still found. */
 const SECRET_ENDINGS = '@"]';
 /** The maximum number of skipped dead letters that the result of a redelivery lists. */
 const MAX_LISTED_SKIPPED = 100;
 /** The maximum number of dead letters that a list holds with their bodies. */
 const MAX_HELD_BODIES = 100;
+
+type TextLimits = Readonly<Record<"shown" | "searched", number>>;
 
 /** A filter that selects dead letters from a store. */
 export interface DeadLetterFilter extends LetterQuery {
@@ -62,8 +67,11 @@ export async function listDeadLetters(
     latestDeadLetters.push(limit > MAX_HELD_BODIES ? describe(deadLetter, filter) : deadLetter);
     if (latestDeadLetters.length > limit) latestDeadLetters.shift();
   }
+  const limits = filter.whole && limit === 1 ? WHOLE_EVENT_LIMITS : EXCERPT_LIMITS;
   return {
-    latest: latestDeadLetters.map((latest) => "message" in latest ? describe(latest, filter) : latest),
+    latest: latestDeadLetters.map((latest) =>
+      "message" in latest ? describe(latest, filter, limits) : latest
+    ),
     topics: [...counts].map(([topic, count]) => ({ topic, count })),
   };
 }
@@ -150,7 +158,11 @@ async function* eachCounted(
   }
 }
 
-function describe(deadLetter: DeadLetter, filter: DeadLetterFilter): ListedDeadLetter {
+function describe(
+  deadLetter: DeadLetter,
+  filter: DeadLetterFilter,
+  limits = EXCERPT_LIMITS,
+): ListedDeadLetter {
   const { message, topic, queue = "", reason, attempts, time } = deadLetter;
   return {
     id: message.id,
@@ -161,7 +173,7 @@ function describe(deadLetter: DeadLetter, filter: DeadLetterFilter): ListedDeadL
     reason: redactAndShorten(reason),
     attempts,
     time,
-    event: excerptOf(message.body),
+    event: excerptOf(message.body, limits),
   };
 }
 
@@ -188,22 +200,20 @@ function deadLetterIdOf(deadLetter: DeadLetter, { holderId: keeper }: DeadLetter
  * Returns the beginning of an event's body as text, with secrets redacted. If the body is not text, returns its size
  * instead.
  */
-export function excerptOf(body: Uint8Array): string {
+export function excerptOf(body: Uint8Array, limits: TextLimits = EXCERPT_LIMITS): string {
   try {
-    return redactAndShorten(text(body));
+    return redactAndShorten(text(body), limits);
   } catch {
     return `${body.length} bytes`;
   }
 }
 
 /** Returns the beginning of a text, with secrets redacted. */
-export function redactAndShorten(fullText: string): string {
-  const isCut = fullText.length > MAX_SEARCHED_LENGTH;
+export function redactAndShorten(fullText: string, { shown, searched }: TextLimits = EXCERPT_LIMITS): string {
+  const isCut = fullText.length > searched;
   const redacted = isCut
-    ? redact(fullText.slice(0, MAX_SEARCHED_LENGTH) + SECRET_ENDINGS).slice(0, -SECRET_ENDINGS.length)
+    ? redact(fullText.slice(0, searched) + SECRET_ENDINGS).slice(0, -SECRET_ENDINGS.length)
     : redact(fullText);
-  return (isCut || redacted.length > MAX_EXCERPT_LENGTH
-    ? `${redacted.slice(0, MAX_EXCERPT_LENGTH - 1)}…`
-    : redacted)
+  return (isCut || redacted.length > shown ? `${redacted.slice(0, shown - 1)}…` : redacted)
     .toWellFormed();
 }

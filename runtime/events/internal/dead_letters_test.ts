@@ -1,7 +1,13 @@
 /** Which dead letters a change of all of them reaches, and how many it holds at a time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countDeadLetters, redactAndShorten, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
+import {
+  countDeadLetters,
+  listDeadLetters,
+  redactAndShorten,
+  redriveDeadLetters,
+  removeDeadLetters,
+} from "./dead_letters.ts";
 
 /** A store with dead letters of these times. An event that is delivered again fails again at once. */
 function storeOf(times) {
@@ -54,4 +60,16 @@ test("an excerpt searches only the beginning of a long text, and hides a secret 
     assert.match(redactAndShorten(`${text} the end`), /^.{1,20}\[redacted\]?…$/);
   }
   assert.equal(redactAndShorten(long), `${long.slice(0, 1_999)}…`);
+});
+
+test("only a list of one dead letter has its whole event, and hides the secrets at its end", async () => {
+  const eventOf = async (length, limit, filter) => {
+    const body = new TextEncoder().encode(JSON.stringify({ text: "a".repeat(length), token: "s3cret" }));
+    const letter = { topic: "t", time: 1, reason: "", message: { id: "1", header: {}, body } };
+    return (await listDeadLetters([letter], limit, filter)).latest[0].event;
+  };
+  assert.match(await eventOf(400_000, 1, { whole: true }), /^\{"text":"a{400000}","token":"\[redacted\]"\}$/);
+  assert.equal((await eventOf(600_000, 1, { whole: true })).length, 500_000);
+  assert.equal((await eventOf(3_000, 2, { whole: true })).length, 2_000);
+  assert.equal((await eventOf(3_000, 1, {})).length, 2_000);
 });

@@ -38,6 +38,24 @@ export async function readLetterPage(
 }
 
 /**
+ * Reads the whole event of a dead letter, of which a page has only the beginning.
+ *
+ * @throws {MuonError} If the dead letter is gone, or the process that holds it does not respond.
+ */
+export async function readLetterEvent(line: CommandLine, id: string, signal: AbortSignal): Promise<string> {
+  const records = await recordsOf(await line.registry());
+  const { latest: [letter], unread, unreadBrokers } = await readDeadLetters(line, {
+    id,
+    records,
+    signal,
+    most: 1,
+    whole: true,
+  });
+  if (letter !== undefined) return letter.event;
+  throw (unread[0] ?? unreadBrokers[0])?.error ?? new MuonError("not_found", `There is no dead letter ${id}`);
+}
+
+/**
  * Delivers the dead letter with an id again, or `all`, and returns how many were delivered.
  *
  * @param selection `counted` limits `all` to the dead letters that the page's question has counted.

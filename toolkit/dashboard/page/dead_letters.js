@@ -86,11 +86,27 @@ function letterRow({ id, uniqueId, letterId, time, topic, queue, reason, attempt
       <td class="topic">${withWrapPoints(topic)}<small>${queue && `queue ${queue}`}</small></td>
       <td class="broken">${reason}</td>
       <td class="event signature">
-        <${FoldedText} text=${event} />
+        <${WholeEvent} id=${ownId} excerpt=${event} />
         <small>${id && `id ${id}`}</small>
       </td>
       <td>
         <${RowAction} path="-/redrive" body=${{ id: ownId }}>Deliver again<//></td>
     </tr>
+  `;
+}
+
+/**
+ * Shows the beginning of an event, and reads the rest when the user unfolds it.
+ *
+ * @param {{ id: string, excerpt: string }} props
+ */
+function WholeEvent({ id, excerpt }) {
+  const [wasOpened, setOpened] = useState(false);
+  const path = wasOpened && excerpt.endsWith("…") ? `-/letter${queryOf({ id })}` : undefined;
+  /** @type {{ value?: string, error?: string }} */
+  const { value: text = excerpt, error } = useRequest(path, { interval: Infinity });
+  return html`
+    <${FoldedText} text=${text} summary=${excerpt} onToggle=${() => setOpened(true)} />
+    ${error && html`<p class="broken" role="alert">${error}</p>`}
   `;
 }

@@ -41,12 +41,12 @@ const MAX_UNFOLDED_LENGTH = 80;
 /**
  * Shows a text in a cell. A long text is folded into one line, which shows `summary` or else its beginning.
  *
- * @param {{ text: string, summary?: string }} props
+ * @param {{ text: string, summary?: string, onToggle?: () => void }} props
  */
-export function FoldedText({ text, summary = text }) {
+export function FoldedText({ text, summary = text, onToggle }) {
   if (text.length <= MAX_UNFOLDED_LENGTH) return html`<span> ${text}</span>`;
   return html`
-    <details>
+    <details onToggle=${onToggle}>
       <summary>${summary}</summary>
       <pre>${text}</pre>
     </details>
