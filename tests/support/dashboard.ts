@@ -71,3 +71,15 @@ export async function openDashboard(link: string): Promise<Dashboard> {
     },
   };
 }
+
+/** Holds back the page's requests to a path, as a slow server would, until the result is disposed. */
+export async function holdRequests(page: Page, path: string): Promise<AsyncDisposable> {
+  const session = await page.createCDPSession();
+  await session.send("Fetch.enable", { patterns: [{ urlPattern: `*/${path}*` }] });
+  return {
+    async [Symbol.asyncDispose]() {
+      await session.send("Fetch.disable");
+      await session.detach();
+    },
+  };
+}

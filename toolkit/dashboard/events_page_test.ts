@@ -1,4 +1,4 @@
-/** The dead letters on the page, in a real browser, with each kind of broker. */
+/** The queues and dead letters on the page, in a real browser, with each kind of broker. */
 // test: once
 // test: very heavy
 import assert from "node:assert/strict";
@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { openDashboard } from "../../tests/support/dashboard.ts";
+import { runMuon } from "../../tests/support/command.ts";
+import { holdRequests, openDashboard } from "../../tests/support/dashboard.ts";
 import { serverOrSkip } from "../../tests/support/server.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { without } from "../../tools/programs.ts";
@@ -37,7 +38,9 @@ for (const [name, broker, skip] of BROKERS) {
     }, { queue: "archive", retry: { attempts: 1 }, ...broker.broker === "http" && { durable: false } })
       .start();
     for (let n = 0; n < 151; n++) {
-      await archive.publish("invoice.sent", { n, text: "long ".repeat(500) }, { id: `invoice-${n}` });
+      await archive.publish("invoice.sent", { n, text: "long ".repeat(500), token: "hunter2", last: true }, {
+        id: `invoice-${n}`,
+      });
     }
     await using web = await startWeb(options);
     await using dashboard = await openDashboard(`${web.link}#/events`);
@@ -59,9 +62,9 @@ for (const [name, broker, skip] of BROKERS) {
     await shows(/\b1 to 50 of/);
     await page.setViewport({ width: 760, height: 900 });
     await page.click(".dead summary");
-    assert.match(
-      (await texts(".dead tbody tr"))[0],
-      /\d{4}, [\d:]+\s+1 attempt[^]*long [^]*…\s+id invoice-\d+/,
+    await shows(
+      /\d{4}, [\d:]+\s+1 attempt[^]*(long ){500}","token":"\[redacted\]","last":true\}\s+id invoice-\d+/,
+      ".dead tbody tr:first-child",
     );
     await page.setViewport({ width: 1280, height: 900 });
 
@@ -88,44 +91,128 @@ for (const [name, broker, skip] of BROKERS) {
   });
 }
 
-test("a queue is paused, listed, purged and resumed", { skip: without("chromium") }, async () => {
-  const options = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "queues.db") };
-  const handled = [];
+for (const [name, broker, skip] of BROKERS.slice(1)) {
+  test(`a queue in ${name} is paused, listed, purged and resumed`, {
+    skip: without("chromium") || skip,
+  }, async () => {
+    const options = { registry: "memory", namespace: "queues", ...broker };
+    const handled = [];
+    await using mailer = createService({ ...options, name: "mailer", log: SILENT });
+    await mailer.subscribe("order.placed", (event) => {
+      if (handled.push(event) === 1) throw new Error("the mail server is down");
+    }, { queue: "mail", retry: { backoff: 3_600_000, maxBackoff: 3_600_000 } }).start();
+    await mailer.publish("order.placed", { password: "hunter2" }, { id: "first" });
+    await until(() => handled.length === 1);
+    await using web = await startWeb(options);
+    await using dashboard = await openDashboard(`${web.link}#/events`);
+    const { page, shows, texts, click } = dashboard;
+
+    await shows(/Pause/, ".queues");
+    await page.focus(".queue-actions button");
+    await page.keyboard.press("Enter");
+    await shows(/mail paused[^]*Resume[^]*Paused the queue mail of order.placed/, ".queues");
+    assert.deepEqual(await texts(":focus"), ["Resume"]);
+    for (let n = 0; n < 60; n++) await mailer.publish("order.placed", n);
+    await shows(/^61$/, ".queues td a");
+    await page.focus(".queues td a");
+    await page.keyboard.press("Enter");
+    await shows(/50 of 61 events/, ".waiting");
+    const firstPage = await texts(".waiting tbody tr");
+    await click("Next");
+    await page.mouse.move(0, 0);
+    await shows(/11 of 61 events/, ".waiting");
+    const listed = [...firstPage, ...await texts(".waiting tbody tr")];
+    assert.equal(new Set(listed).size, 61);
+    assert.match(listed.join(), /delayed\s+1 attempt\s+in [^]*the mail server is down[^]*id first/);
+    assert.doesNotMatch(listed.join(), /hunter2/);
+
+    await click("Purge…", 2);
+    await shows(/This will delete 61 events of the queue mail of order.placed/);
+    await mailer.publish("order.placed", "later");
+    await click("Yes, delete them", 2);
+    await page.mouse.move(0, 0);
+    await shows(/Deleted 61 events/);
+    assert.equal(handled.length, 1);
+    await click("Resume");
+    await until(() => handled.length > 1);
+    assert.deepEqual(handled.slice(1), ["later"]);
+  });
+}
+
+test("the queues are shown as they are, in view, and on a phone", { skip: without("chromium") }, async () => {
+  const options = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "many.db") };
   await using mailer = createService({ ...options, name: "mailer", log: SILENT });
-  await mailer.subscribe("order.placed", (event) => {
-    if (handled.push(event) === 1) throw new Error("the mail server is down");
-  }, { queue: "mail", retry: { backoff: 3_600_000, maxBackoff: 3_600_000 } }).start();
-  await mailer.publish("order.placed", { password: "hunter2" }, { id: "first" });
-  await until(() => handled.length === 1);
+  for (const queue of ["mail", "statistics"]) {
+    mailer.subscribe("a.confirmation.requested", () => {}, { queue });
+  }
+  for (let n = 0; n < 8; n++) mailer.subscribe(`other.${n}`, () => {}, { queue: "mail" });
+  await mailer.start();
+  const muon = (flag) => runMuon(`events a.confirmation.requested ${flag} mail`, { code: options });
   await using web = await startWeb(options);
-  await using dashboard = await openDashboard(`${web.link}#/events`);
+  await using dashboard = await openDashboard("about:blank");
   const { page, shows, texts, click } = dashboard;
-
+  await page.setViewport({ width: 1280, height: 800 });
+  await page.evaluateOnNewDocument(() => {
+    globalThis.queueNotes = new Set();
+    new MutationObserver(() => queueNotes.add(document.querySelector(".queues .empty")?.textContent ?? ""))
+      .observe(document, { subtree: true, childList: true, characterData: true });
+  });
+  await page.goto(`${web.link}#/events`);
   await shows(/Pause/, ".queues");
-  await page.focus(".queue-actions button");
-  await page.keyboard.press("Enter");
-  await shows(/mail paused[^]*Resume[^]*Paused the queue mail of order.placed/, ".queues");
-  for (let n = 0; n < 60; n++) await mailer.publish("order.placed", n);
-  await shows(/^61$/, ".queues td a");
-  await page.focus(".queues td a");
-  await page.keyboard.press("Enter");
-  await shows(/delayed\s+1 attempt\s+in [^]*the mail server is down[^]*id first/, ".waiting");
-  assert.doesNotMatch((await texts(".waiting")).join(), /hunter2/);
-  assert.equal((await texts(".waiting tbody tr")).length, 50);
-  await click("Next");
-  await page.mouse.move(0, 0);
-  await until(async () => (await texts(".waiting tbody tr")).length === 11);
+  assert.match(await page.evaluate(() => [...queueNotes].join("")), /^(Looking for queues…)?$/);
+  await shows(/mailer\s+queues mail, statistics/);
 
-  await click("Purge…", 2);
-  await shows(/This will delete 61 events of the queue mail of order.placed/);
-  await mailer.publish("order.placed", "later");
-  await click("Yes, delete them", 2);
-  await shows(/Deleted 61 events/);
-  assert.equal(handled.length, 1);
-  await click("Resume");
-  await until(() => handled.length > 1);
-  assert.deepEqual(handled.slice(1), ["later"]);
+  await click("Pause");
+  await shows(/mail paused[^]*Paused the queue/, ".queues");
+  await muon("--resume");
+  await until(async () => !/paused/i.test((await texts(".queues"))[0]));
+
+  await page.focus(".queue-actions button:last-child");
+  await page.keyboard.press("Enter");
+  await shows(/This will delete 0 events/);
+  for (const key of ["Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  await shows(/^Purge…$/, ":focus");
+
+  await muon("--pause");
+  await Promise.all(Array.from({ length: 10_049 }, (_, n) => mailer.publish("a.confirmation.requested", n)));
+  await shows(/^10049\n/, ".queues td a");
+  await page.click(".queues td a");
+  await shows(/50 of 10049 events/, ".waiting");
+  const isInView = (selector) =>
+    page.$$eval(selector, (all) =>
+      all.every((each) => {
+        const { top, bottom, right } = each.getBoundingClientRect();
+        return top >= 0 && bottom <= innerHeight && right <= innerWidth;
+      }));
+  await until(() => isInView(".waiting tbody tr:first-child"));
+  {
+    await using _held = await holdRequests(page, "-/waiting");
+    await page.click(".queues tr:nth-child(3) a");
+    await shows(/of other\.0\s+Close\s+Looking for events…$/, ".waiting");
+    await until(() => isInView(".waiting"));
+  }
+
+  await page.setViewport({ width: 360, height: 740 });
+  const overflow = await page.$eval(".queues", ({ scrollWidth, clientWidth }) => scrollWidth - clientWidth);
+  assert.equal(overflow, 0);
 });
+
+test(
+  "a registry that cannot be read is not shown as an empty one",
+  { skip: without("chromium") },
+  async () => {
+    await using web = await startWeb({
+      registry: "file",
+      registryAddress: import.meta.filename,
+      broker: "memory",
+    });
+    await using dashboard = await openDashboard(web.link);
+    for (const title of ["Services", "Calls", "Events"]) {
+      await dashboard.click(title);
+      await dashboard.shows(new RegExp(`^${title}[^]*The registry cannot be read`));
+    }
+  },
+);
 
 test(
   "one waiting event is run and another is deleted, by keyboard",

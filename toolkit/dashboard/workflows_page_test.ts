@@ -7,11 +7,12 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
-import { once, reportProgress, Workflow, workflows } from "../../os/mod.ts";
+import { once, pauseWorkflow, reportProgress, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { Clubs, startClubs } from "../../tests/support/clubs.ts";
+import { holdRequests } from "../../tests/support/dashboard.ts";
 import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { Parcels, startParcels } from "../../tests/support/parcels.ts";
 import { serverOrSkip } from "../../tests/support/server.ts";
@@ -259,14 +260,18 @@ function testPage(kv) {
         @Workflow({ signals: { go: z.void() } })
         async encode(_, flow) {
           await flow.step("probe", (ctx) => reportProgress(ctx, { done: 3, total: 8 }));
+          if (flow.id === "2") throw new Error("The codec is missing");
           await flow.wait("go", "go");
+          await flow.step("publish", () => {});
         }
       }
       await using videos = await serve(Videos);
       const run = workflows(videos, "videos").encode("1");
       await run.start();
+      await workflows(videos, "videos").encode("2").start();
       await open("/videos/encode");
       await shows("waits for go");
+      await shows("The codec is missing");
       await press("Pause workflow…");
       await shows("No node begins a further step");
       for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
@@ -276,9 +281,42 @@ function testPage(kv) {
       await shows('{"done":3,"total":8}');
       await open("/videos/encode/1");
       await shows('{"done":3,"total":8}');
+      await shows("This run continues after the pause");
+      await open("/videos/encode?state=waiting");
+      await shows("No run is found");
+      await open("/videos/encode/2");
+      await press("Resume");
+      await shows("This run continues after the pause");
+      assert.match(await page.$eval(".run dl", ({ innerText }) => innerText), /Next try\s+After the pause/);
       await open("/videos/encode");
       await press("Resume workflow");
       await page.waitForSelector(".runs [data-state=done]");
+    });
+
+    test("draws no bar for a step that waits to begin, and shows no runs of the previous filter", async () => {
+      const upload = Promise.withResolvers();
+      @Service("albums")
+      class Albums {
+        @Workflow({})
+        async share(_, flow) {
+          await flow.step("upload", () => upload.promise);
+          await flow.step("notify", () => {});
+        }
+      }
+      await using albums = await serve(Albums);
+      await workflows(albums, "albums").share("1").start();
+      await open("/albums/share/1");
+      await page.waitForSelector(".time-line .work");
+      await pauseWorkflow(albums, { service: "albums", workflow: "share" });
+      upload.resolve();
+      await shows("waits to begin");
+      assert.equal((await page.$$(".time-line .work")).length, 1);
+
+      await open("/albums/share");
+      await lists("1");
+      await using _held = await holdRequests(page, "-/runs");
+      await page.select(".runs select", "running");
+      await shows("Looking for runs…");
     });
   }
 

@@ -13,6 +13,8 @@ const POLL_INTERVAL = 3_000;
 const SLOW_POLL_PAUSE_FACTOR = 10;
 /** How long a poll may take, in ms. Without a limit, a connection that has died silently would end the polling. */
 const POLL_TIMEOUT = 60_000;
+/** How long the result of the previous request is still shown, in ms, so that a list does not flicker at each key. */
+const OUTDATED_RESULT_TIME = 300;
 export const NO_RESPONSE = "muon web does not respond";
 
 /**
@@ -45,7 +47,9 @@ async function send(path, body, signal) {
   const post = body === undefined ? {} : { method: "POST", headers, body: JSON.stringify(body) };
   const response = await fetch(path, { ...post, signal });
   if (response.ok) return response;
-  const { detail } = await response.json();
+  const { id, detail } = await response.json();
+  // Show the sign-in when access has ended. A 401 with another id comes from a service.
+  if (response.status === 401 && id === "muon.guard") location.reload();
   throw typeof detail === "string" ? new Refusal(detail, response.status) : new Error(NO_RESPONSE);
 }
 
@@ -101,7 +105,7 @@ export async function* requestLines(path, body, signal) {
 
 /**
  * A hook that repeats a request while the browser tab is visible and the page is not paused. It returns the latest
- * result, which is that of the previous request until a changed request has its own. The value outlasts a transient error.
+ * result, which has neither a value nor an error while it is loading. The value outlasts a transient error.
  *
  * @param {string | undefined} path Without a path, nothing is requested.
  * @param {object} [options]
@@ -140,5 +144,10 @@ export function useRequest(path, { body, interval = POLL_INTERVAL, key } = {}) {
     })();
     return () => stop.abort();
   }, [request, key, round]);
+  useEffect(() => {
+    const dropOutdated = () => setResult((before) => before.request === request ? before : {});
+    const timer = setTimeout(dropOutdated, OUTDATED_RESULT_TIME);
+    return () => clearTimeout(timer);
+  }, [request]);
   return { ...result, refresh: () => setRound((before) => before + 1) };
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { formatAge, formatCount, formatNumber } from "./format.js";
+import { formatAge, formatCount } from "./format.js";
 import { html } from "./preact.js";
 import { QueueTable, WaitingEventList } from "./queues.js";
 import { Table } from "./table.js";
@@ -15,7 +15,7 @@ import { Table } from "./table.js";
 export function Backlog({ state: { backlog, time } }) {
   const ageOf = (/** @type {number | undefined} */ oldest) =>
     oldest === undefined ? "–" : formatAge((time - oldest) / 1_000);
-  const { queues = [], scheduled = [], outboxes = [], left: leftover } = backlog ?? {};
+  const { queues = [], scheduled = [], outboxes = [], left: leftover, isPartial } = backlog ?? {};
   const lanes = outboxes.flatMap(({ name, lanes }) => lanes.map((lane) => ({ name, ...lane })));
   const notes = [
     ...scheduled.map(({ topic, count: events }) => `${topic} has ${formatCount(events, "event")} for later.`),
@@ -26,14 +26,19 @@ export function Backlog({ state: { backlog, time } }) {
   return html`
     <section class="panel queues">
       <header><h2>Queues</h2></header>
-      ${backlog === null
+      ${backlog === undefined
+        ? html`<p class="empty">Looking for queues…</p>`
+        : backlog === null
         ? html`<p class="empty">The broker does not show them. <code>muon events</code> says why.</p>`
         : queues.length === 0
-        ? html`<p class="empty">No topic has a queue.</p>`
+        ? !isPartial && html`<p class="empty">No topic has a queue.</p>`
         : html`<${QueueTable} queues=${queues} now=${time} />`}
+      ${isPartial && html`
+        <p class="empty broken">A broker or a node does not show its events. <code>muon events</code> says why.</p>
+      `}
       ${notes.map((note) => html`<p class="empty" key=${note}>${note}</p>`)}
     </section>
-    <${WaitingEventList} now=${time} />
+    <${WaitingEventList} queues=${queues} now=${time} />
     ${outboxes.length > 0 && html`
       <section class="panel">
         <header><h2>Outboxes</h2></header>
@@ -50,9 +55,9 @@ export function Backlog({ state: { backlog, time } }) {
                 <tr key=${`${name} ${broker}`}>
                   <td><b>${name}</b></td>
                   <td>${broker}</td>
-                  <td class="number">${formatNumber(waiting)}</td>
+                  <td class="number">${waiting}</td>
                   <td class="number">${ageOf(oldest)}</td>
-                  <td class="number wide">${formatNumber(scheduled)}</td>
+                  <td class="number wide">${scheduled}</td>
                 </tr>
               `
             )}

@@ -38,18 +38,24 @@ export function ignoreRepeatedPresses() {
  */
 export function ActionButton({ action, disabled = false, children, ...attributes }) {
   const [isRunning, setRunning] = useState(false);
+  const buttonRef = useRef(/** @type {HTMLElement | null} */ (null));
+  const isDisabled = disabled || isRunning;
+  // Only mark the button as disabled while it has the keyboard's focus, because a disabled element loses the focus.
+  const keepsFocus = buttonRef.current?.matches(":focus-visible") === true;
   const onClick = async (/** @type {MouseEvent} */ event) => {
+    const isIgnored = isDisabled || event.detail > 1;
     // Prevent the default for an action too, because the action may turn this element into a submit button.
-    if (event.detail > 1 || action !== undefined) event.preventDefault();
-    if (event.detail > 1 || action === undefined) return;
+    if (isIgnored || action !== undefined) event.preventDefault();
+    if (isIgnored || action === undefined) return;
     const pending = action(event);
     if (!(pending instanceof Promise)) return;
     setRunning(true);
     await pending.finally(() => setRunning(false));
   };
   return html`
-    <button type=${action ? "button" : "submit"} disabled=${disabled || isRunning} onClick=${onClick}
-      ...${attributes}>${children}</button>
+    <button type=${action ? "button" : "submit"} disabled=${isDisabled && !keepsFocus}
+      aria-disabled=${isDisabled ||
+        undefined} onClick=${onClick} ref=${buttonRef} ...${attributes}>${children}</button>
   `;
 }
 
@@ -78,8 +84,14 @@ export function RowAction({ path, body, children }) {
  */
 export function ConfirmPrompt({ yes, no = "No", children, onYes, onNo }) {
   const promptRef = useRef(/** @type {HTMLElement | null} */ (null));
-  // Focus the question and none of its answers, so that a second Enter answers nothing. Tab leads to the answers.
-  useLayoutEffect(() => promptRef.current?.focus(), []);
+  useLayoutEffect(() => {
+    const prompt = /** @type {HTMLElement} */ (promptRef.current);
+    const opener = /** @type {HTMLElement | null} */ (document.querySelector(":focus-visible"));
+    // Focus the question and none of its answers, so that a second Enter answers nothing. Tab leads to the answers.
+    prompt.focus();
+    // Return the keyboard's focus to the button that has asked, because the answers disappear.
+    return () => void (prompt.contains(document.activeElement) && opener?.focus());
+  }, []);
   return html`
     <div class="question" role="group" aria-label="Please confirm" tabindex="-1" ref=${promptRef}>
       <p>${children}</p>

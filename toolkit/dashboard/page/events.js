@@ -46,11 +46,7 @@ export function Events({ state }) {
                     ${handlers.length === 0
                       ? "no service"
                       : renderServiceLinks(handlers.map(({ service }) => service))}
-                    ${handlers.some(({ queue }) => queue !== "") && html`
-                      <small> queue ${[...new Set(handlers.map(({ queue }) => queue).filter(Boolean))].join(
-                        ", ",
-                      )}</small>
-                    `}
+                    ${queueNamesOf(state, topic, handlers)}
                   </td>
                   <td class="number">${formatNumber(rate)}/s</td>
                   <td class=${`number ${errors > 0 ? "broken" : ""}`}>${formatNumber(errors)}/s</td>
@@ -65,4 +61,18 @@ export function Events({ state }) {
     <${DeadLetters} />
     <${DelayedEvents} now=${state.time} />
   `;
+}
+
+/**
+ * Names the queues that have a subscriber. A service may have several on one topic, which only the backlog lists.
+ *
+ * @param {State} state
+ * @param {string} topic
+ * @param {readonly { queue: string }[]} handlers
+ */
+function queueNamesOf({ backlog }, topic, handlers) {
+  const subscribed = backlog?.queues.filter((queue) => queue.topic === topic && queue.members > 0) ?? [];
+  const names = [...new Set([...handlers, ...subscribed].map(({ queue }) => queue).filter(Boolean))].sort();
+  return names.length > 0 &&
+    html`<small> ${names.length > 1 ? "queues" : "queue"} ${names.join(", ")}</small>`;
 }

@@ -4,9 +4,9 @@
  * @module
  */
 
+import { SignOutButton } from "./access.js";
 import { readAddress } from "./address.js";
-import { requestJson, useRequest } from "./asked.js";
-import { ActionButton, ignoreRepeatedPresses } from "./buttons.js";
+import { ignoreRepeatedPresses } from "./buttons.js";
 import { Calls } from "./calls.js";
 import { Console } from "./console.js";
 import { Events } from "./events.js";
@@ -37,11 +37,6 @@ const PAGES = [
   ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
-async function signOut() {
-  const { error } = await requestJson("./?sign_out", {});
-  if (error === undefined) location.reload();
-}
-
 function App() {
   const { state: latestState, outage } = useLiveState();
   const state = useUnlessPaused(latestState);
@@ -56,7 +51,9 @@ function App() {
     document.title = `${title} · muon`;
   }, [title]);
   const { count: deadLetterCount = 0, isPartial = false } = state?.letters ?? {};
-  const { value: isSignedIn } = useRequest("-/signed-in", { interval: Infinity });
+  // These pages would say that nothing runs, although nobody knows that. The map says what is wrong.
+  const lacksRegistry = state?.registry.error !== undefined && state.services.length === 0 &&
+    ["services", "calls", "events"].includes(page);
   return html`
     <a class="skip" href="#main" onClick=${(/** @type {Event} */ event) => {
       event.preventDefault();
@@ -87,7 +84,7 @@ function App() {
           ? "connecting"
           : `${isPaused() ? "paused" : "live"}, ${state.registry.name} registry`}
       </p>
-      ${isSignedIn && html`<${ActionButton} class="plain" action=${signOut}>Sign out<//>`}
+      <${SignOutButton} />
       <p class=${`notice ${outage ? "broken" : ""}`} role="status">
         ${outage
           ? `${state ? `Stale since ${formatTime(state.time)}: ` : ""}${outage}. Trying again…`
@@ -102,7 +99,9 @@ function App() {
           <${Title} state=${state} page=${page} title=${title} />
           <${SearchBox} state=${state} />
         </div>
-        ${page === "services" && name
+        ${lacksRegistry
+          ? html`<${Overview} state=${state} />`
+          : page === "services" && name
           ? html`<${Service} key=${name} state=${state} name=${name} member=${detail} />`
           : page === "services"
           ? html`<${Services} state=${state} />`

@@ -7,42 +7,49 @@
 import { linkTo, queryOf, readAddress } from "./address.js";
 import { requestJson, useRequest } from "./asked.js";
 import { ActionButton, ConfirmPrompt } from "./buttons.js";
-import { formatAge, formatCount, formatNumber } from "./format.js";
+import { formatAge, formatCount } from "./format.js";
 import { Pager } from "./pager.js";
-import { html, useRef, useState } from "./preact.js";
+import { html, useEffect, useRef, useState } from "./preact.js";
+import { reveal } from "./reveal.js";
 import { stateTag } from "./run.js";
-import { FoldedText, Table } from "./table.js";
+import { FoldedText, Table, withWrapPoints } from "./table.js";
 
 /** @import { PositionedEvents } from "../../../runtime/events/queue_operator.ts" */
 /** @import { ListedQueue } from "../../../runtime/base/model/event.ts" */
 /** @typedef {{ topic: string, queue: string }} QueueName */
+/**
+ * @typedef {object} Outcome What the last action on a queue has done.
+ * @property {string} [text]
+ * @property {string} [error]
+ * @property {(queues: readonly ListedQueue[]) => boolean} [holds] Whether the text is still true.
+ */
 
 /** @param {{ queues: readonly ListedQueue[], now: number }} props */
 export function QueueTable({ queues, now }) {
   const [purge, setPurge] = useState(/** @type {QueueName & { count?: number } | undefined} */ (undefined));
-  const [outcome, setOutcome] = useState(/** @type {{ text?: string, error?: string }} */ ({}));
-  /** @type {(action: string, body: QueueName, describe: (value: any) => string) => Promise<any>} */
+  const [outcome, setOutcome] = useState(/** @type {Outcome} */ ({}));
+  /** @type {(action: string, body: QueueName, describe: (value: any) => Outcome) => Promise<any>} */
   const send = async (action, body, describe) => {
     const { value, error } = await requestJson("-/queue", { ...body, action });
-    setOutcome({ text: value && describe(value), error });
+    setOutcome(value ? describe(value) : { error });
     return value;
   };
   const setPaused = (/** @type {QueueName} */ name, /** @type {boolean} */ isPaused) =>
-    send(
-      isPaused ? "pause" : "resume",
-      name,
-      ({ retention = "" }) => `${isPaused ? "Paused" : "Resumed"} ${queueText(name)}. ${retention}`,
-    );
+    send(isPaused ? "pause" : "resume", name, ({ retention = "" }) => ({
+      text: `${isPaused ? "Paused" : "Resumed"} ${queueText(name)}. ${retention}`,
+      // The queues of this moment are older than the action, so only later ones can show that somebody has undone it.
+      holds: (latest) => latest === queues || Boolean(findQueue(latest, name)?.paused) === isPaused,
+    }));
   const askToPurge = async (/** @type {QueueName} */ name) => {
     setPurge(undefined);
-    const plan = await send("planPurge", name, () => "");
+    const plan = await send("planPurge", name, () => ({}));
     setPurge(plan && { ...name, ...plan });
   };
   const confirmPurge = async (/** @type {QueueName} */ plan) => {
     await send(
       "purge",
       plan,
-      ({ events }) => `Deleted ${formatCount(events, "event")} of ${queueText(plan)}.`,
+      ({ events }) => ({ text: `Deleted ${formatCount(events, "event")} of ${queueText(plan)}.` }),
     );
     setPurge(undefined);
   };
@@ -50,25 +57,24 @@ export function QueueTable({ queues, now }) {
     <${Table} columns=${[
       "Topic",
       "Queue",
-      ["Members", "number"],
+      ["Members", "number wide"],
       ["Waiting", "number"],
-      ["Oldest", "number"],
+      ["Oldest", "number wide"],
       [html`<span class="hidden">Actions</span>`],
     ]}>
       ${queues.map(({ topic, queue, members, waiting, oldest, paused }) =>
         html`
           <tr key=${`${topic} ${queue}`}>
-            <td><b>${topic}</b></td>
+            <td class="topic"><b>${withWrapPoints(topic)}</b></td>
             <td>${queue || "–"}${paused && " "}${paused && stateTag({ state: "paused" })}</td>
-            <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
+            <td class=${`number wide ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
             <td class="number">
-              ${queue === "" ? formatNumber(waiting) : html`
-                <a href=${linkTo(["events"], { queue, of: topic })} title="List them">${formatNumber(
-                  waiting,
-                )}</a>
+              ${queue === "" ? waiting : html`
+                <a href=${linkTo(["events"], { queue, of: topic })} title="List them"
+                  onClick=${revealWaitingEvents}>${waiting}</a>
               `}
             </td>
-            <td class="number">${oldest === undefined ? "–" : formatAge((now - oldest) / 1_000)}</td>
+            <td class="number wide">${oldest === undefined ? "–" : formatAge((now - oldest) / 1_000)}</td>
             <td class="queue-actions">
               ${queue !== "" && html`
                 <${ActionButton} action=${() => setPaused({ topic, queue }, !paused)}>${paused
@@ -89,7 +95,8 @@ export function QueueTable({ queues, now }) {
         }, except those that a handler has now.`}
       <//>
     `}
-    ${outcome.text && html`<p class="empty" role="status">${outcome.text}</p>`}
+    ${outcome.text && outcome.holds?.(queues) !== false &&
+      html`<p class="empty" role="status">${outcome.text}</p>`}
     ${outcome.error && html`<p class="empty broken" role="alert">${outcome.error}</p>`}
   `;
 }
@@ -99,9 +106,9 @@ export function QueueTable({ queues, now }) {
 /**
  * The events of the queue that the address names.
  *
- * @param {{ now: number }} props
+ * @param {{ queues: readonly ListedQueue[], now: number }} props
  */
-export function WaitingEventList({ now }) {
+export function WaitingEventList({ queues, now }) {
   const { queue, of: topic, after } = readAddress().filters;
   if (!queue || !topic) return null;
   // The key ends an open question when the address names other events.
@@ -110,16 +117,20 @@ export function WaitingEventList({ now }) {
     queue,
     after,
     now,
+    total: findQueue(queues, { topic, queue })?.waiting,
   }} />`;
 }
 
-/** @param {QueueName & { after?: string, now: number }} props */
-function WaitingEventPanel({ topic, queue, after, now }) {
+/** @param {QueueName & { after?: string, now: number, total?: number }} props */
+function WaitingEventPanel({ topic, queue, after, now, total }) {
   /** @type {{ value?: PositionedEvents, error?: string, refresh: () => void }} */
   const { value: page, error, refresh } = useRequest(`-/waiting${queryOf({ topic, queue, after })}`);
   const [toDelete, setToDelete] = useState(/** @type {EventName | undefined} */ (undefined));
   const [outcome, setOutcome] = useState(/** @type {{ text?: string, error?: string }} */ ({}));
   const headingRef = useRef(/** @type {HTMLElement | null} */ (null));
+  // Scroll again when the events have come, because the page was too short for it before.
+  useEffect(revealWaitingEvents, [page === undefined]);
+  useEffect(() => headingRef.current?.focus({ preventScroll: true }), []);
   // Move the focus to the heading, because the button that has it disappears.
   const endAction = () => {
     setToDelete(undefined);
@@ -148,6 +159,7 @@ function WaitingEventPanel({ topic, queue, after, now }) {
       `}
       ${outcome.text && html`<p class="empty" role="status">${outcome.text}</p>`}
       ${[outcome.error, error].map((text) => text && html`<p class="empty broken" role="alert">${text}</p>`)}
+      ${page === undefined && error === undefined && html`<p class="empty">Looking for events…</p>`}
       ${page?.events.length === 0 && html`<p class="empty">None.</p>`}
       ${Boolean(page?.events.length) && html`
         <${Table} class="letters pauses" columns=${["State", "Due", "Last error", "Event", [
@@ -172,9 +184,24 @@ function WaitingEventPanel({ topic, queue, after, now }) {
           )}
         <//>
       `}
-      <${Pager} name="after" label="Next" next=${page?.next} />
+      <${Pager} name="after" label="Next" next=${page?.next}>
+        ${page && total !== undefined &&
+          `${page.events.length} of ${formatCount(Math.max(total, page.events.length), "event")}`}
+      <//>
     </section>
   `;
+}
+
+function revealWaitingEvents() {
+  reveal(document.querySelector(".waiting"));
+}
+
+/**
+ * @param {readonly ListedQueue[]} queues
+ * @param {QueueName} name
+ */
+function findQueue(queues, name) {
+  return queues.find(({ topic, queue }) => topic === name.topic && queue === name.queue);
 }
 
 /** @param {QueueName} name */

@@ -16,9 +16,10 @@ const MAX_ENDED_NODES = 5;
 const SUMMARY_POINTS = 20;
 
 /**
- * @typedef {Required<Omit<Update, "points" | "traces" | "sample" | "letters">> & {
+ * @typedef {Required<Omit<Update, "points" | "traces" | "sample" | "letters" | "backlog">> & {
  *   sample: Update["sample"],
  *   letters: Update["letters"],
+ *   backlog: Update["backlog"],
  *   traces: ReadonlyMap<string, Trace>,
  *   prefix: string,
  *   ended: readonly Ended[],
@@ -39,7 +40,7 @@ const EMPTY_STATE = {
   findings: [],
   topics: [],
   letters: undefined,
-  backlog: { queues: [], scheduled: [], outboxes: [] },
+  backlog: undefined,
   traces: new Map(),
   prefix: "",
   ended: [],

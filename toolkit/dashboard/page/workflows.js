@@ -11,7 +11,8 @@ import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { SelectFilter, TextFilter } from "./filters.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
 import { Pager } from "./pager.js";
-import { html, useRef, useState } from "./preact.js";
+import { html, useEffect, useRef, useState } from "./preact.js";
+import { reveal } from "./reveal.js";
 import { describeWait, Run, stateTag, workflowLinkOf } from "./run.js";
 import { Table } from "./table.js";
 
@@ -54,6 +55,9 @@ function WorkflowList(selection) {
   firstShown.current ??= overviews?.[0];
   const { service, workflow } = selection.workflow ? selection : firstShown.current ?? {};
   const selectedOverview = overviews?.find((each) => each.service === service && each.workflow === workflow);
+  useEffect(() => {
+    if (selection.workflow) reveal(document.querySelector(".workflow"));
+  }, [selection.service, selection.workflow, selectedOverview === undefined]);
   const note = overviews === undefined
     ? error ?? "Looking for workflows…"
     : workflow
@@ -175,7 +179,7 @@ function PausePanel({ overview: { service, workflow, pausedAt }, changed }) {
     changed();
   };
   return html`
-    <section class="panel">
+    <section class="panel workflow">
       <header>
         <h2>${service} ${workflow}</h2>
         <small>${pausedAt && `Paused since ${formatDateTime(pausedAt)}`}</small>
@@ -219,6 +223,7 @@ function Runs({ overview, recount }) {
   ) => {
     onChange({ prefix: "", step: "", account: "", ...newFilter });
     setBulkAction(action && { action, filter: newFilter, key: {} });
+    reveal(document.querySelector(".runs"));
   };
   // Back also changes the filter.
   const isBulkActionShown = bulkAction &&
