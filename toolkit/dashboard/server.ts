@@ -57,7 +57,8 @@ type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>
  * | `GET /-/service?name=` | the input and output types of the service |
  * | `GET /-/resources?name=` | the state of its resources, for each version |
  * | `GET /-/routes?name=` | the routes of its `service.app` |
- * | `GET /-/payload?span=` | the input and output of a recorded call |
+ * | `GET /-/calls?service=&endpoint=&show=&skip=` | a page of the calls that the nodes still know |
+ * | `GET /-/payload?span=&trace=` | the input and output of a recorded call |
  * | `GET /-/requests` | the latest HTTP requests of the site under `muon dev` |
  * | `GET /-/trace?id=` | a trace, also one that the updates have left out |
  * | `GET /-/lines?words=&level=&service=&before=` | a page of log lines |
@@ -92,11 +93,15 @@ export function createDashboardHandler(
     },
     "GET /-/routes": async ({ signal }, url) =>
       jsonResponse(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
-    "GET /-/payload": (_, url) => jsonResponse(monitor.payloads.of(url.searchParams.get("span") ?? "")),
+    "GET /-/payload": async ({ signal }, url) =>
+      jsonResponse(await monitor.archive.readPayload(Object.fromEntries(url.searchParams), signal)),
+    "GET /-/calls": async ({ signal }, url) =>
+      jsonResponse(await monitor.archive.findCalls(Object.fromEntries(url.searchParams), signal)),
     "GET /-/requests": () => jsonResponse(monitor.requests.latest),
     "GET /-/trace": async ({ signal }, url) =>
-      jsonResponse(await monitor.readTrace(url.searchParams.get("id") ?? "", signal)),
-    "GET /-/lines": (_, url) => jsonResponse(monitor.logs.find(Object.fromEntries(url.searchParams))),
+      jsonResponse(await monitor.archive.readTrace(url.searchParams.get("id") ?? "", signal)),
+    "GET /-/lines": async ({ signal }, url) =>
+      jsonResponse(await monitor.archive.findLines(Object.fromEntries(url.searchParams), signal)),
     "GET /-/letters": async ({ signal }, url) =>
       jsonResponse(
         await readLetterPage(line, Math.max(0, Number(url.searchParams.get("skip")) || 0), signal),

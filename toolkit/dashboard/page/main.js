@@ -135,12 +135,12 @@ function Title({ state, page, title }) {
     `;
   }
   const { owner } = service.metadata;
+  const deployment = service.isGone
+    ? "no node"
+    : `${service.versions.join(" and ")} on ${formatCount(nodesOf(state, title).length, "node")}`;
   return html`
     <h1><span>${prefixIn(state, title)}</span>${withoutPrefix(state, title)}</h1>
-    <p>
-      ${service.versions.join(" and ")} on ${formatCount(nodesOf(state, title).length, "node")}${owner &&
-        `, owned by ${owner}`}
-    </p>
+    <p>${deployment}${owner && `, owned by ${owner}`}</p>
   `;
 }
 

@@ -70,7 +70,6 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], histo
       -HISTORY_POINTS,
     ),
     traces: mergedTraces,
-    services: withGoneServices(parts.services, previous.services),
   };
   const endedNodeIds = new Set(previous.nodes.map(({ id }) => id)).difference(
     new Set(state.nodes.map(({ id }) => id)),
@@ -83,22 +82,6 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], histo
     prefix: prefixOf(state.services),
     ended: [...endedNodes, ...previous.ended].slice(0, MAX_ENDED_NODES),
   };
-}
-
-/**
- * Returns the current services, plus the earlier ones whose last node has left. They stay until the page is reloaded,
- * because a map from which a crashed service vanishes looks healthy.
- *
- * @param {readonly ServiceView[] | undefined} services
- * @param {readonly ServiceView[]} before
- * @returns {readonly ServiceView[]}
- */
-function withGoneServices(services, before) {
-  if (services === undefined) return before;
-  const names = new Set(services.map(({ name }) => name));
-  const goneServices = before.filter(({ name }) => !names.has(name))
-    .map((service) => /** @type {ServiceView} */ ({ ...service, isGone: true }));
-  return [...services, ...goneServices].sort((a, b) => a.name < b.name ? -1 : 1);
 }
 
 /** @type {Point} */
