@@ -147,7 +147,7 @@ test("the queues are shown as they are, in view, and on a phone", { skip: withou
   }
   for (let n = 0; n < 8; n++) mailer.subscribe(`other.${n}`, () => {}, { queue: "mail" });
   await mailer.start();
-  const muon = (flag) => runMuon(`events a.confirmation.requested ${flag} mail`, { code: options });
+  const muon = (flag) => runMuon(`events ${flag} mail --topic a.confirmation.requested`, { code: options });
   await using web = await startWeb(options);
   await using dashboard = await openDashboard("about:blank");
   const { page, shows, texts, click } = dashboard;

@@ -104,13 +104,13 @@ describe("muon web", () => {
       input: { id: "o1" },
     });
     const events = (await response.text()).trim().split("\n").map((line) => JSON.parse(line));
-    assert.equal(events[0].decision.known, 1);
-    assert.deepEqual(events.slice(1, -1).map(({ value }) => JSON.parse(value).state), [
+    assert.equal(events[1].decision.known, 1);
+    assert.deepEqual(events.slice(2, -1).map(({ value }) => JSON.parse(value).state), [
       "packed",
       "shipped",
       "delivered",
     ]);
-    assert.match(events.at(-1).trace, /^[0-9a-f]{32}$/);
+    assert.match(events[0].trace, /^[0-9a-f]{32}$/);
     const wrong = await post("/-/call", { service: "shop.users", endpoint: "Users.Get", input: { id: "x" } });
     assert.equal(JSON.parse((await wrong.text()).trim().split("\n").at(-1)!).error.status, "not_found");
     assert.equal((await post("/-/call", {})).status, 400);
