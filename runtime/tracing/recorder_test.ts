@@ -199,7 +199,7 @@ test("Debug.Recent returns log lines without secrets, and continues with new one
   const last = await recent(mesh, "records.stock", { what: ["lines"], latest: 1 });
   assert.equal(last.lines.length, 1);
   await assert.rejects(recent(mesh, "records.stock", { what: ["secrets"] }), { status: "invalid_argument" });
-  for (const request of [{ latest: -1 }, { interval: 0 }]) {
+  for (const request of [{ latest: -1 }, { interval: 0 }, { search: null }, { search: { limit: -1 } }]) {
     await assert.rejects(recent(mesh, "records.stock", request), { status: "invalid_argument" });
   }
 });

@@ -18,6 +18,11 @@ class Quiet {
   write(message, ctx) {
     ctx.log.info(message, { after: "field" });
   }
+
+  @Method()
+  jam() {
+    throw new Error("\x1b[31mred\x1b[0m \u202eevil");
+  }
 }
 
 @Service("noisy")
@@ -31,6 +36,11 @@ class Noisy {
   async fail(_, ctx) {
     await ctx.call("quiet", "Quiet.Write", "before the failure");
     throw new Error("out of paper");
+  }
+
+  @Method()
+  pass(_, ctx) {
+    return ctx.call("quiet", "Quiet.Jam");
   }
 }
 
@@ -115,6 +125,30 @@ describe("many lines and calls on the page", { skip: without("chromium") }, () =
     assert.deepEqual(await texts(".calls a.row"), []);
     await open(`/calls/${"b".repeat(32)}`);
     await shows(/no longer known/);
+  });
+
+  test("leads from a line to its call and back by the whole id, also if the trace is not sampled", async () => {
+    const { page, open, shows, click, texts } = dashboard;
+    await quiet.call("quiet", "Quiet.Write", "not sampled");
+    await assert.rejects(quiet.call("noisy", "Noisy.Pass"));
+    await open("/logs?words=not+sampled");
+    await click("not sampled");
+    await shows(/Only the log of this call is known[^]*not sampled .*after=field/, ".details");
+
+    await open("/calls?service=quiet&show=failed");
+    await shows(/It failed in quiet jam: red \ufffdevil[^]*may be partial/, ".details");
+    await shows(/^noisy pass/, ".details h2");
+    await shows(/^quiet jam/, ".chosen-span h3");
+    const [id] = await texts(".details code.trace-id");
+    assert.match(id, /^[\da-f]{32}$/);
+    await open(`/logs?words=${id}`);
+    await shows(/call failed/, ".log");
+    assert.deepEqual([...new Set(await texts(".log td.trace-id"))], [id]);
+    await page.keyboard.type("/");
+    await page.keyboard.type(id);
+    await page.waitForSelector("#hit-0");
+    await page.keyboard.press("Enter");
+    await shows(/It failed in quiet jam/, ".details");
   });
 
   test("copes with a misspelt method and a stray percent sign", async () => {

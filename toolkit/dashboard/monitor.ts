@@ -30,7 +30,7 @@ import { ServiceDescriptionCache } from "./internal/descriptions.ts";
 import { GoneServices } from "./internal/gone_services.ts";
 import { LiveFindings } from "./internal/live_findings.ts";
 import { printable } from "./internal/log_fields.ts";
-import type { LetterCount, Point, ServiceView, Trace, Update } from "./internal/model.ts";
+import type { LetterCount, Point, ServiceView, Update } from "./internal/model.ts";
 import { HISTORY_POINTS, PointAggregator } from "./internal/rates.ts";
 import { RecordingStreams } from "./internal/recordings.ts";
 import { RequestStore } from "./requests.ts";
@@ -157,22 +157,6 @@ export class MeshMonitor implements AsyncDisposable {
   /** Follows the registry from now on, also while no page is open, so that a later page sees which services have left. */
   followRegistry(): void {
     if (this.#stopController === undefined) this.#startPolling();
-  }
-
-  /** The latest log lines. */
-  get logs(): Archive["logs"] {
-    return this.archive.logs;
-  }
-
-  /** The inputs and outputs of the latest calls. */
-  get payloads(): Archive["payloads"] {
-    return this.archive.payloads;
-  }
-
-  /** Returns all that this monitor and the nodes still know of a trace, or `null` if that is nothing. */
-  async readTrace(id: string, signal: AbortSignal): Promise<Trace | null> {
-    const trace = await this.archive.readTrace(id, signal);
-    return trace.spans.length > 0 ? trace : null;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -114,13 +114,18 @@ describe("the page behind a proxy", { skip: without("chromium", "nginx") }, () =
     await shows(/^live/, ".live");
   });
 
-  test("keeps a killed service on the map, marked, and leads to its log", async () => {
-    const { open, shows, click } = dashboard;
+  test("shows a crashed service in red, also after a reload, and leads to its log", async () => {
+    const { open, shows, click, page } = dashboard;
     await open("/");
     process.kill(node.pid, "SIGKILL");
     await shows(/diary\s+has no node/, ".box.broken");
+    await page.reload();
+    await shows(/diary\s+has no node/, ".box.broken");
     await shows(/1 service gone/, ".signals .broken");
+    await open("/services");
+    await shows(/^diary\s.*has no node[\s–]*$/s, "tr.outage");
+    await open("/");
     await click("Show its log");
-    await shows(/entry 3/);
+    await shows(/diary has no node[^]*has lost this node\. Its last lines may be missing[^]*entry 3/);
   });
 });

@@ -58,7 +58,10 @@ test(
     const rows = () =>
       page.$$eval(
         ".requests tbody tr",
-        (all) => all.map(({ cells }) => [1, 2, 3, 4].map((at) => cells[at].innerText).join("|")),
+        (all) =>
+          all.map(({ cells }) =>
+            [1, 2, 3, 4].map((at) => cells[at].innerText.split("\n")[0].trim()).join("|")
+          ),
       );
     const shows = (wanted) =>
       until(async () => String((await rows()).sort()) === String(wanted.sort())).catch(async () =>

@@ -183,6 +183,17 @@ test("a dashboard that starts after a crash shows the service that is still call
   assert.deepEqual(laterPage.state.points, [], "the first poll has measured no second");
 });
 
+test("a node that stops in order leaves no warning about lost lines", async () => {
+  await using office = await startOffice();
+  await using monitor = new MeshMonitor(office.line);
+  using page = office.openPage(monitor);
+  const countLines = (words) => monitor.archive.logs.find({ service: "printer", words }).count;
+  await page.shows(() => countLines("started") > 0);
+  await office.timed(office.printer.stop());
+  await page.shows(({ services }) => services.some(({ isGone }) => isGone));
+  assert.equal(countLines("lost"), 0);
+});
+
 test("a service without a record is not gone while its calls succeed", () => {
   const gone = new GoneServices();
   const namesWith = (errors) =>

@@ -23,7 +23,7 @@ const MAX_KNOWN_PROCESSES = 1_000;
 /** The fields of a log line that have their own property in {@link Line}, and so are not listed among its other fields. */
 const STANDARD_LOG_FIELDS = new Set(["time", "level", "message", "service", "trace"]);
 const LOST_NODE_MESSAGE =
-  "muon web has lost this node. Its last lines may be missing here: see the output of its process";
+  "The dashboard has lost this node. Its last lines may be missing here: see the output of its process";
 
 /** The callbacks that receive what the nodes have recorded. */
 export interface RecordingReceiver {

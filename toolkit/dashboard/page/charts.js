@@ -57,7 +57,8 @@ export function Sparkline({ points, of = RATE_INDEX, label }) {
       of === ERRORS_INDEX && maxOf(points, of) > 0 ? "broken" : ""
     }`} viewBox="0 -1 120 32" preserveAspectRatio="none" role="img"
       aria-label=${label}>
-      ${of !== P99_INDEX && html`<path class="area" d=${`${svgPath}L120 30L${start} 30Z`} />`}
+      ${of !== P99_INDEX &&
+        html`<path class="area" d=${`M${start} 30${svgPath.replace("M", "L")}L120 30Z`} />`}
       <path d=${svgPath} />
     </svg>
   `;
@@ -83,7 +84,7 @@ export function TrafficChart({ points }) {
           formatDuration(maxP99)
         }`}>
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
-        <path class="area" d=${`${callsPath}L600 120L${start} 120Z`} />
+        <path class="area" d=${`M${start} 120${callsPath.replace("M", "L")}L600 120Z`} />
         <path class="calls" d=${callsPath} />
         <path class="failed" d=${failuresPath} />
         <path class="slow" d=${svgPathOf(points, { of: P99_INDEX, top: maxP99 * 1.1 || 1, ...size })} />

@@ -1,9 +1,10 @@
 /**
- * The search box that is on every page. It finds a service, a method or a topic.
+ * The search box that is on every page. It finds a service, a method, a topic or a trace.
  *
  * @module
  */
 
+import { traceIdIn } from "./format.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
 
 /** @import { State } from "./state.js" */
@@ -49,7 +50,7 @@ export function SearchBox({ state }) {
   return html`
     <div class="find" onFocusOut=${(/** @type {any} */ event) =>
       event.currentTarget.contains(event.relatedTarget) || close()}>
-      <input ref=${inputRef} type="text" role="combobox" aria-label="Find a service, a method or a topic"
+      <input ref=${inputRef} type="text" role="combobox" aria-label="Find a service, a method, a topic or a trace"
         placeholder="Find or call"
         autocomplete="off" spellcheck=${false} aria-expanded=${hits.length > 0} aria-controls="hits"
         aria-autocomplete="list"
@@ -82,12 +83,14 @@ export function SearchBox({ state }) {
 
 /**
  * Returns the services, methods and topics whose names contain all the words of the text. Names that begin with the
- * first word come first.
+ * first word come first. For the id of a trace, returns that trace.
  *
  * @param {State} state
  * @param {string} text
  */
 export function search({ services, topics, prefix }, text) {
+  const trace = traceIdIn(text);
+  if (trace !== undefined) return [{ name: trace, kind: "trace", href: `#/calls/${trace}` }];
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   const candidates = [
     ...services.map(({ name }) => ({ name, kind: "service", href: `#/services/${name}` })),

@@ -128,3 +128,12 @@ export function commonPrefix(names) {
 export function abbreviateName(name) {
   return name.length > 18 && name.includes(".") ? `…${name.slice(name.lastIndexOf(".") + 1)}` : name;
 }
+
+/**
+ * Returns the id of a trace that a text contains, also as part of a `traceparent`.
+ *
+ * @param {string} text
+ */
+export function traceIdIn(text) {
+  return /\b[\da-f]{32}\b/i.exec(text)?.[0].toLowerCase();
+}

@@ -6,6 +6,7 @@
  */
 
 import { linkTo } from "./address.js";
+import { formatAge } from "./format.js";
 import { workflowLinkOf } from "./run.js";
 
 /** @import { Finding, SpanView, Trace } from "../internal/model.ts" */
@@ -24,11 +25,16 @@ import { workflowLinkOf } from "./run.js";
  */
 export function insightsOf(state) {
   const seenKeys = new Set();
-  const goneServices = state.services.filter(({ isGone }) => isGone).map(({ name }) => ({
-    title: `${name} has no node any more`,
-    next: "Start it again. If you have retired it, reload this page.",
-    href: linkTo(["logs"], { service: name }),
-    link: "Show its log",
+  const goneServices = state.services.filter(({ isGone }) => isGone).map(({ name, leftAt }) => ({
+    title: `${name} has no node${leftAt === undefined ? "" : " any more"}`,
+    next: "Start it again. If you have retired it, it leaves this page ten minutes after its last call.",
+    ...leftAt === undefined
+      ? { href: linkTo(["calls"], { service: name, show: "failed" }), link: "Show the failed calls" }
+      : {
+        cause: `Its last node left ${formatAge((state.time - leftAt) / 1_000)} ago.`,
+        href: linkTo(["logs"], { service: name }),
+        link: "Show its log",
+      },
     isBroken: true,
   }));
   const findings = state.findings.map((finding) => {
@@ -48,7 +54,7 @@ export function insightsOf(state) {
 
 /**
  * Returns the link to the page with more details about a finding. For a failure, the link leads to the last failed
- * call, whose error is given as the cause.
+ * call, whose error is given as the cause. If the page does not have that call, the link searches the nodes.
  *
  * @param {State} state
  * @param {Finding["about"]} about
@@ -59,8 +65,14 @@ function linkOf(state, about) {
   const { kind, service = "", name } = about;
   if (kind === "events") return { href: "#/events", link: "Show events" };
   if (kind === "workflow") return { href: workflowLinkOf(service, name), link: "Show its runs" };
-  const latestFailure = kind === "failure" ? lastFailure(state, about) : undefined;
-  if (latestFailure === undefined) return { href: `#/services/${service}`, link: "Show the service" };
+  if (kind !== "failure") return { href: `#/services/${service}`, link: "Show the service" };
+  // A finding about a job has the name of its method instead of the endpoint.
+  const endpoint = state.services.find((each) => each.name === service)?.methods
+    .find(({ member }) => member === name)?.endpoint ?? name;
+  const latestFailure = lastFailure(state, { ...about, name: endpoint });
+  if (latestFailure === undefined) {
+    return { href: linkTo(["calls"], { service, endpoint, show: "failed" }), link: "Show the failed calls" };
+  }
   const { trace, span } = latestFailure;
   return { href: `#/calls/${trace.id}`, link: "Show the last failure", cause: span.detail ?? span.status };
 }

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { queryOf, useFilters } from "./address.js";
+import { linkTo, queryOf, useFilters } from "./address.js";
 import { useRequest } from "./asked.js";
 import { SelectFilter, ServiceFilter, TextFilter } from "./filters.js";
-import { formatCount, formatTime } from "./format.js";
+import { formatCount, formatTime, traceIdIn } from "./format.js";
 import { Pager } from "./pager.js";
 import { html } from "./preact.js";
 import { withoutPrefix } from "./state.js";
@@ -17,8 +17,8 @@ import { FoldedText, Table } from "./table.js";
 /** @import { Line, LogPage } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
-/** The pause between two polls, in ms. It can be short, because the server holds the lines in memory. */
-const POLL_INTERVAL = 1_000;
+/** The pause between two polls, in ms. It is longer for a trace, for which the server asks the nodes. */
+const POLL_INTERVAL = { stored: 1_000, trace: 3_000 };
 const LEVELS = [["", "all levels"], ["info", "info"], ["warn", "warn"], ["error", "error"]];
 
 /**
@@ -28,7 +28,9 @@ const LEVELS = [["", "all levels"], ["info", "info"], ["warn", "warn"], ["error"
  * @returns {{ value?: LogPage, error?: string }}
  */
 export function useLogLines(filters) {
-  return useRequest(`-/lines${queryOf(filters)}`, { interval: POLL_INTERVAL });
+  return useRequest(`-/lines${queryOf(filters)}`, {
+    interval: POLL_INTERVAL[traceIdIn(filters.words ?? "") ? "trace" : "stored"],
+  });
 }
 
 /** @param {{ state: State }} props */
@@ -52,6 +54,11 @@ export function Logs({ state }) {
         <${SelectFilter} name="level" label="Least level" options=${LEVELS} ...${controls} />
         <${ServiceFilter} state=${state} ...${controls} />
       </header>
+      ${state.services.some(({ name, isGone }) => isGone && name === filters.service) && html`
+        <p class="empty">
+          ${filters.service} has no node. Its last lines may be missing here: see the output of its process.
+        </p>
+      `}
       ${lines.length === 0
         ? html`<p class="empty">${emptyText}</p>`
         : html`<${LogTable} state=${state} lines=${lines} />`}
@@ -65,7 +72,10 @@ export function Logs({ state }) {
 /** @param {{ state: State, lines: readonly Line[] }} props */
 export function LogTable({ state, lines }) {
   return html`
-    <${Table} class="log pauses" columns=${["Time", "Level", "Service", ["Node", "wide"], "Message"]}>
+    <${Table} class="log pauses" columns=${["Time", "Level", "Service", ["Node", "wide"], [
+      "Trace",
+      "trace-id",
+    ], "Message"]}>
       ${lines.map(({ id, time, level, service, node, message, fields, trace }) =>
         html`
           <tr key=${id}>
@@ -73,10 +83,9 @@ export function LogTable({ state, lines }) {
             <td class=${level === "error" ? "broken" : ""}>${level}</td>
             <td>${withoutPrefix(state, service)}</td>
             <td class="wide">${node}</td>
+            <td class="trace-id">${trace}</td>
             <td>
-              ${trace !== undefined && state.traces.has(trace)
-                ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
-                : message}
+              ${trace === undefined ? message : html`<a href=${linkTo(["calls", trace])}>${message}</a>`}
               <${FoldedText} text=${fields} summary=${innermostCauseIn(fields)} />
             </td>
           </tr>

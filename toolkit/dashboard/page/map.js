@@ -62,6 +62,20 @@ export function isCrowded({ services, edges }) {
 }
 
 /**
+ * Returns why a service cannot be called, or `undefined` if one of its nodes may respond.
+ *
+ * @param {readonly NodeView[]} nodes The nodes of the service.
+ */
+export function outageOf(nodes) {
+  if (nodes.length === 0) return "has no node";
+  // With many nodes, judge by those that are polled.
+  const polledNodes = nodes.filter(({ state }) => state !== "unknown");
+  return polledNodes.length > 0 && polledNodes.every(({ state }) => state === "down")
+    ? "does not respond"
+    : undefined;
+}
+
+/**
  * Shows a small square for each node. A square is filled if its node responds.
  *
  * @param {{ nodes: readonly NodeView[] }} props
@@ -208,8 +222,8 @@ function ServiceBox({ state, name, style }) {
   const failedShare = summarizePoints(callsAndDeliveriesOf(state, name)).share;
   const outgoingTraffic = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
     .reduce((sum, edge) => sum + edge.rate, 0);
-  const isDown = nodes.every((node) => node.state === "down");
-  const isBroken = isDown || events.share >= FAILING_SHARE_THRESHOLD ||
+  const outage = outageOf(nodes);
+  const isBroken = outage !== undefined || events.share >= FAILING_SHARE_THRESHOLD ||
     share >= FAILING_SHARE_THRESHOLD && !failsBecauseOfDependencies(state, name);
   const latestStartAt = Math.max(...nodes.map((node) => node.started ?? 0));
   const trafficText = failedShare >= FAILING_SHARE_THRESHOLD
@@ -221,8 +235,8 @@ function ServiceBox({ state, name, style }) {
     <a class=${`box ${isBroken ? "broken" : ""}`} href=${`#/services/${name}`} style=${style} title=${name}>
       <b><span>${abbreviateName(withoutPrefix(state, name))}</span><${NodeDots} nodes=${nodes} /></b>
       <small>
-        ${isDown
-          ? html`<em>${nodes.length === 0 ? "has no node" : "does not respond"}</em>`
+        ${outage !== undefined
+          ? html`<em>${outage}</em>`
           : rate + events.rate >= 0.05
           ? trafficText
           : outgoingTraffic >= 0.05

@@ -12,6 +12,7 @@ import { isCrowded, ServiceMap } from "./map.js";
 import { html, useState } from "./preact.js";
 import { callsAndDeliveriesOf, latestTraces, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
 
+/** @import { Insight } from "./insights.js" */
 /** @import { State } from "./state.js" */
 
 /** The most findings that are shown until the user expands the list. */
@@ -26,11 +27,13 @@ export function Overview({ state }) {
   const polledNodes = state.nodes.filter((node) => node.state !== "unknown");
   const respondingCount = polledNodes.filter((node) => node.state !== "down").length;
   const goneCount = state.services.filter(({ isGone }) => isGone).length;
+  const insights = insightsOf(state);
   if (state.services.length === 0) {
     // Show findings even without services, because the last service may have crashed and left its queues behind.
     return html`
       <${NoServicesPanel} state=${state} />
-      ${state.findings.length + state.ended.length > 0 && html`<${FindingsPanel} state=${state} />`}
+      ${state.findings.length + state.ended.length > 0 &&
+        html`<${FindingsPanel} state=${state} insights=${insights} />`}
     `;
   }
   return html`
@@ -75,10 +78,17 @@ export function Overview({ state }) {
         <header>
           <h2>Who calls whom</h2>
           <p class="keys"><span class="key flow">calls</span><span class="key event">events</span></p>
+          ${insights.length > 0 && html`
+            <button type="button" class=${`to-findings ${insights[0].isBroken ? "broken" : ""}`}
+              onClick=${() => document.querySelector(".look")?.scrollIntoView()}>${formatCount(
+                insights.length,
+                "finding",
+              )} ↓</button>
+          `}
         </header>
         <${ServiceMap} state=${state} />
       </section>
-      <${FindingsPanel} state=${state} />
+      <${FindingsPanel} state=${state} insights=${insights} />
     </div>
     <section class="panel">
       <header><h2>Latest calls</h2><a href="#/calls">All calls</a></header>
@@ -87,9 +97,8 @@ export function Overview({ state }) {
   `;
 }
 
-/** @param {{ state: State }} props */
-function FindingsPanel({ state }) {
-  const insights = insightsOf(state);
+/** @param {{ state: State, insights: readonly Insight[] }} props */
+function FindingsPanel({ state, insights }) {
   const [showsAll, setShowsAll] = useState(false);
   return html`
     <section class="panel look">

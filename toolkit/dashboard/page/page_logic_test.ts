@@ -186,14 +186,11 @@ test("names share what they begin with, up to a dot", () => {
   assert.equal(commonPrefix(["shop.orders"]), "");
 });
 
-test("lines on the map stay when nothing flows, and a service that leaves stays, marked, until it returns", () => {
+test("lines on the map stay when nothing flows", () => {
   const services = (names: readonly string[]) => names.map((name) => ({ name }));
   const first = applyUpdate(undefined, { time: 1, services: services(["a", "b"]), edges: [edge("a", "b")] });
   const quiet = applyUpdate(first, { time: 2, edges: [] });
   assert.deepEqual(quiet.edges, [{ ...edge("a", "b"), rate: 0 }]);
-  const left = applyUpdate(quiet, { time: 3, services: services(["a"]), edges: [] });
-  assert.deepEqual([left.edges, left.services], [quiet.edges, [{ name: "a" }, { name: "b", isGone: true }]]);
-  assert.deepEqual(applyUpdate(left, { time: 4, services: first.services }).services, first.services);
 });
 
 test("a finding about failures gets the error of the last one, and a link to that call", () => {
@@ -219,6 +216,18 @@ test("a finding about failures gets the error of the last one, and a link to tha
   });
   const [{ cause, href }] = insightsOf(state);
   assert.deepEqual([cause, href], ["no table", "#/calls/last"]);
+});
+
+test("a finding about a failure that the page does not have leads to a search", () => {
+  const hrefOf = (name) =>
+    insightsOf(applyUpdate(undefined, {
+      time: 1,
+      services: [{ name: "shop", methods: [{ endpoint: "Shop.Tidy", member: "tidy" }] }],
+      findings: [{ ok: "warn", what: "it fails", about: { kind: "failure", service: "shop", name } }],
+    }))[0].href;
+  for (const name of ["Shop.Tidy", "tidy"]) {
+    assert.equal(hrefOf(name), "#/calls?service=shop&endpoint=Shop.Tidy&show=failed");
+  }
 });
 
 test("findings begin where a failure began, and one service does not crowd out the others", () => {

@@ -12,10 +12,12 @@ import { html, useState } from "./preact.js";
 /** @import { PayloadView, SpanView, VersionDetails } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
-/** @param {{ state: State, span: SpanView }} props */
-export function Payload({ state, span }) {
+/** @param {{ state: State, trace: string, span: SpanView }} props */
+export function Payload({ state, trace, span }) {
   /** @type {{ value?: PayloadView | null }} */
-  const { value: payload } = useRequest(`-/payload${queryOf({ span: span.id })}`, { interval: Infinity });
+  const { value: payload } = useRequest(`-/payload${queryOf({ span: span.id, trace })}`, {
+    interval: Infinity,
+  });
   const [isSending, setSending] = useState(false);
   if (payload === undefined) return null;
   if (payload === null) {

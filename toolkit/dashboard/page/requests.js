@@ -4,7 +4,7 @@
  * @module
  */
 
-import { useFilters } from "./address.js";
+import { linkTo, useFilters } from "./address.js";
 import { useRequest } from "./asked.js";
 import { ChoiceFilter, TextFilter } from "./filters.js";
 import { formatDuration, formatTime } from "./format.js";
@@ -25,8 +25,9 @@ export function Requests({ state }) {
   const allRequests = /** @type {readonly RecordedRequest[]} */ (polledResponse.value ?? []);
   const searchWords = (filters.words ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   const matchingRequests = allRequests.filter(
-    ({ verb, path, status, account = "", service = "", member = "" }) => {
-      const searchableText = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
+    ({ verb, path, status, account = "", service = "", member = "", error = "" }) => {
+      const searchableText = `${verb} ${path} ${status} ${account} ${service} ${member} ${error}`
+        .toLowerCase();
       return (filters.show !== "failed" || status >= 400) &&
         searchWords.every((word) => searchableText.includes(word));
     },
@@ -65,15 +66,17 @@ export function Requests({ state }) {
 }
 
 /** @param {{ state: State, request: RecordedRequest }} props */
-function RequestRow({ state, request: { start, ms, verb, path, status, account, service, member, trace } }) {
+function RequestRow({ state, request }) {
+  const { start, ms, verb, path, status, account, service, member, trace, error } = request;
   const requestLineHtml = html`<code><b>${verb}</b> ${path}</code>`;
   return html`
     <tr>
       <td class="time wide">${formatTime(start)}</td>
       <td class="line">
         ${trace !== undefined
-          ? html`<a class="row" href=${`#/calls/${trace}`}>${requestLineHtml}</a>`
+          ? html`<a class="row" href=${linkTo(["calls", trace])}>${requestLineHtml}</a>`
           : requestLineHtml}
+        ${error !== undefined && html`<small>${error}</small>`}
       </td>
       <td><span class=${status >= 500
         ? "tag broken"

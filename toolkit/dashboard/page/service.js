@@ -32,8 +32,10 @@ export function Service({ state, name, member }) {
   const service = state.services.find((each) => each.name === name);
   // A new schema comes with a new node.
   const key = nodesOf(state, name).map(({ id }) => id).join();
-  /** @type {{ value?: readonly VersionDetails[] }} */
-  const { value: versions = [] } = useRequest(`-/service${queryOf({ name })}`, { key });
+  /** @type {{ value?: readonly VersionDetails[], error?: string }} */
+  const { value: knownVersions, error } = useRequest(`-/service${queryOf({ name })}`, { key });
+  const versions = knownVersions ?? [];
+  const emptyText = knownVersions ? "It has no methods that are known." : error ?? "Looking for methods…";
   const methods = methodsOf(versions);
   // Keep the shown method while no node has it, so that a restart does not erase the form.
   const shown = useRef(/** @type {MethodDetails | undefined} */ (undefined));
@@ -51,7 +53,7 @@ export function Service({ state, name, member }) {
   return html`
     <div class="columns service">
       <div class="stack">
-        ${service.isGone && html`<p class="broken" role="alert">${name} has no node any more.</p>`}
+        ${service.isGone && html`<p class="broken" role="alert">${name} has no node.</p>`}
         <section class="panel">
           <header>
             <h2>Traffic</h2>
@@ -62,7 +64,7 @@ export function Service({ state, name, member }) {
           ${state.nodes.some((node) => node.service === name && node.sidecar) &&
             html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>
-        <${Methods} state=${state} name=${name} methods=${methods} chosen=${selectedMethod} />
+        <${Methods} state=${state} name=${name} methods=${methods} chosen=${selectedMethod} emptyText=${emptyText} />
         <${Routes} key=${`routes ${name}`} state=${state} service=${service} />
         <${Nodes} state=${state} name=${name} />
         <${DependenciesPanel} state=${state} name=${name} />
@@ -111,13 +113,14 @@ const STREAM_KIND_LABELS = /** @type {Record<string, string>} */ ({
 });
 
 /**
- * @param {{ state: State, name: string, methods: readonly MethodDetails[], chosen: MethodDetails | undefined }} props
+ * @param {{ state: State, name: string, methods: readonly MethodDetails[], chosen: MethodDetails | undefined,
+ *   emptyText: string }} props
  */
-function Methods({ state, name, methods, chosen }) {
+function Methods({ state, name, methods, chosen, emptyText }) {
   return html`
     <section class="panel">
       <header><h2>Methods</h2></header>
-      ${methods.length === 0 && html`<p class="empty">It has no methods that are known.</p>`}
+      ${methods.length === 0 && html`<p class="empty">${emptyText}</p>`}
       ${methods.length > 0 && html`
         <${Table} columns=${[
           "Method",

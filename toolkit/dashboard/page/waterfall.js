@@ -85,3 +85,16 @@ export function handlerPart({ span, handler }) {
   const start = (handler.start - span.start) / span.ms;
   return { start: start >= 0 && start + width <= 1.001 ? start : (1 - width) / 2, width };
 }
+
+/**
+ * Returns the CSS class of a span. Only a service's own failure is red, and a caller's mistake is not.
+ * @param {SpanView} span
+ */
+export function colourClassOf({ status, isMistake }) {
+  return status === "ok" || isMistake ? "" : "broken";
+}
+
+/** Returns the time at which the last row ends, in ms. @param {readonly Row[]} rows */
+export function endTimeOf(rows) {
+  return Math.max(0.1, ...rows.map(({ start, ms }) => start + ms));
+}
