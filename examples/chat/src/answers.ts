@@ -5,6 +5,7 @@ import * as z from "zod";
 import { generate } from "./generate.ts";
 import { Post, Room } from "./inputs.ts";
 import { messageIds, messages, post } from "./messages.ts";
+import { withOutcome } from "./tools.ts";
 
 const Id = z.object({ id: z.string().max(100) });
 const Decision = Id.extend({ approval: z.string().max(100), approved: z.boolean() });
@@ -18,6 +19,15 @@ function ignoreIfEnded(error: MuonError) {
   if (error.status !== "failed_precondition") throw error;
 }
 
+/** Ends a stopped answer. If the step's node has crashed, nothing else ends its state "writing". */
+async function markStopped(ctx: Context, key: string) {
+  const stopped = { state: "incomplete", reason: "It was stopped" } as const;
+  const message = await ctx.use(messages).update(key, (row) => row && { ...row, ...stopped });
+  if (message === undefined) return;
+  const parts = await Promise.all(message.content.parts.map((part) => withOutcome(ctx, part)));
+  await ctx.use(messages).set(key, { ...message, content: { ...message.content, parts } });
+}
+
 @Service("answers", {
   uses: [messages, messageIds],
   interceptors: [allow("*")],
@@ -25,10 +35,11 @@ function ignoreIfEnded(error: MuonError) {
   passOn: ["not_found"],
 })
 export class Answers {
-  @Method({ input: Post, http: "POST /rooms/:room/questions" })
-  async ask(question: z.infer<typeof Post>, ctx: Context): Promise<void> {
+  @Method({ input: Post, output: z.string(), http: "POST /rooms/:room/questions" })
+  async ask(question: z.infer<typeof Post>, ctx: Context): Promise<string> {
     const id = await post(ctx, question);
     await runOf(ctx, `${id}-answer`).start({ room: question.room }).catch(ignoreIfEnded);
+    return id;
   }
 
   @Method({ input: Id, http: "POST /answers/:id/stop" })
@@ -44,9 +55,7 @@ export class Answers {
 
   @Workflow({ input: Room, signals })
   async answer({ room }: z.infer<typeof Room>, flow: Flow<typeof signals>) {
-    // If the step's node has crashed, nothing else ends the state "writing" of a stopped answer.
-    const undo = (ctx: Context) =>
-      ctx.use(messages).update(`${room}/${flow.id}`, (row) => row && { ...row, state: "incomplete" });
+    const undo = (ctx: Context) => markStopped(ctx, `${room}/${flow.id}`);
     const options = { undo, retry: { attempts: 5 } };
     let content: UIMessage = { id: flow.id, role: "assistant", parts: [] };
     for (let turn = 0;;) {

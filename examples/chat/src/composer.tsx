@@ -1,16 +1,18 @@
 import { Button } from "./button.tsx";
 import { useDrafts } from "./use_drafts.ts";
 
-/** The field for a new message, below the messages that are not sent yet. */
-export function Composer({ user, room }: { user: string; room: string }) {
-  const { typed, unsent, type, submit, retry, discard } = useDrafts(user, room);
+/** The field for a new message, below the messages that the room does not show yet. */
+export function Composer(
+  { user, room, shownIds, onSend }: { user: string; room: string; shownIds: string[]; onSend: () => void },
+) {
+  const { typed, unsent, type, submit, retry, discard } = useDrafts(user, room, shownIds);
   return (
     <footer>
       <ul>
         {unsent.map((draft) => (
           <li key={draft.id}>
             <p className="text">{draft.text}</p>
-            {draft.problem === undefined ? <i>Sending…</i> : (
+            {draft.problem === undefined ? <i>{draft.storedAs ? "Sent" : "Sending…"}</i> : (
               <>
                 <span role="alert">{draft.problem}</span>{" "}
                 <Button onClick={() => retry(draft)}>Send again</Button>{" "}
@@ -25,6 +27,7 @@ export function Composer({ user, room }: { user: string; room: string }) {
         onSubmit={(event) => {
           event.preventDefault();
           submit();
+          onSend();
         }}
       >
         <input

@@ -18,10 +18,10 @@ export async function generate(ctx: Context, room: string, content: UIMessage) {
   const history = [...stored.filter((entry) => entry.key < key).map(({ value }) => value.content), content];
   const attempt = crypto.randomUUID();
   await ctx.use(messages).set(key, { author: "Assistant", content, state: "writing", attempt });
-  const save = (state: Message["state"]) =>
+  const save = (state: Message["state"], reason?: string) =>
     ctx.use(messages).update(
       key,
-      (row) => row?.attempt === attempt && row.state === "writing" ? { ...row, content, state } : row,
+      (row) => row?.attempt === attempt && row.state === "writing" ? { ...row, content, state, reason } : row,
     );
   let saved = content;
   const timer = setInterval(() => {
@@ -29,7 +29,6 @@ export async function generate(ctx: Context, room: string, content: UIMessage) {
     saved = content;
     save("writing").catch((error) => ctx.log.warn("the text so far was not stored", { error }));
   }, 200);
-  let state: Message["state"] = "incomplete";
   try {
     const { stream } = streamText({
       model,
@@ -46,10 +45,13 @@ export async function generate(ctx: Context, room: string, content: UIMessage) {
     });
     for await (const version of versions) content = version;
     ctx.signal.throwIfAborted(); // The SDK does not throw, and the step would count as finished.
-    state = "complete";
+    await save("complete");
     return content;
+  } catch (error) {
+    // Keep the provider's own text for the log, because it may name an account or a key.
+    await save("incomplete", ctx.signal.aborted ? "It was interrupted" : "The model has failed");
+    throw error;
   } finally {
     clearInterval(timer);
-    await save(state);
   }
 }

@@ -8,4 +8,4 @@ export const Text = z.string().trim().min(1).max(4000, "A message can have at mo
 export const Room = z.object({
   room: z.string().regex(/^[\p{L}\p{M}\p{N}_-]{1,40}$/u, "A room's name has 1 to 40 letters, digits, - or _"),
 });
-export const Post = Room.extend({ draft: z.uuid(), text: Text });
+export const Post = Room.extend({ author: Name, draft: z.uuid(), text: Text });

@@ -16,6 +16,8 @@ export class Login {
   /** Believes any name. Replace this method with your own check. */
   @Method({ input: z.object({ name: Name }), http: "POST /login", interceptors: [allowPublic] })
   async enter({ name }: { name: string }, ctx: Context) {
+    // Otherwise the sockets of other tabs would go on as the previous user.
+    await ctx.use(sessions).end(tokenOf(ctx));
     setTokenCookie(ctx, await ctx.use(sessions).start({ id: name }, { ttl: 8 * 3_600_000 }));
   }
 

@@ -35,11 +35,11 @@ export function Logout({ user }: { user: string }) {
   const { run, isBusy, problem } = useAction();
   return (
     <>
+      <div className="account">
+        <span id="user" title={user}>{user}</span>
+        <Button disabled={isBusy} onClick={() => run(login.leave().then(checkLogin))}>Log out</Button>
+      </div>
       <span role="alert">{problem}</span>
-      <span id="user">{user}</span>
-      <Button disabled={isBusy} onClick={() => run(login.leave().then(checkLogin))}>
-        Log out
-      </Button>
     </>
   );
 }

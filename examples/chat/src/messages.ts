@@ -1,4 +1,4 @@
-import type { Context } from "@muon/muon";
+import { type Context, MuonError } from "@muon/muon";
 import { accountOf, kv } from "@muon/muon/os";
 import type { UIMessage } from "ai";
 import * as z from "zod";
@@ -8,6 +8,7 @@ const Message = z.object({
   author: z.string(),
   content: z.custom<UIMessage>(),
   state: z.enum(["writing", "complete", "incomplete"]),
+  reason: z.string().optional(),
   attempt: z.string().optional(),
 });
 export type Message = z.infer<typeof Message>;
@@ -15,8 +16,9 @@ export const messages = kv("chat.messages", Message);
 export const messageIds = kv("chat.message-ids", z.string());
 
 /** Stores a user's message, and returns its id. A draft that is sent again keeps its first id. */
-export async function post(ctx: Context, { room, draft, text }: z.infer<typeof Post>) {
-  const author = accountOf(ctx)!.id;
+export async function post(ctx: Context, { room, author, draft, text }: z.infer<typeof Post>) {
+  // Another tab may have replaced the cookie since the page has shown its user.
+  if (author !== accountOf(ctx)!.id) throw new MuonError("unauthenticated", "Another user has logged in");
   const idOf = (first?: string) => first ?? `${Date.now()}-${crypto.randomUUID()}`;
   const id = (await ctx.use(messageIds).update(`${draft}/${author}`, idOf, { ttl: 7 * 86_400_000 }))!;
   const content: UIMessage = { id, role: "user", parts: [{ type: "text", text }] };

@@ -1,3 +1,4 @@
+import { useRef } from "react";
 import { createRoot } from "react-dom/client";
 import { Composer } from "./composer.tsx";
 import { Room } from "./inputs.ts";
@@ -10,6 +11,7 @@ import { useUser } from "./use_user.ts";
 function Chat({ user, room }: { user: string; room: string }) {
   const people = useRoom<string>("people", room);
   const messages = useRoom<Message>("messages", room);
+  const list = useRef<HTMLElement>(null);
   const names = [...new Set(people.values)].sort().join(", ");
   return (
     <>
@@ -22,10 +24,15 @@ function Chat({ user, room }: { user: string; room: string }) {
           )
           : "Connecting…"}
       </p>
-      <section>
+      <section ref={list}>
         <div>{messages.values.map((message) => <MessageView key={message.content.id} {...message} />)}</div>
       </section>
-      <Composer user={user} room={room} />
+      <Composer
+        user={user}
+        room={room}
+        shownIds={messages.values.map(({ content }) => content.id)}
+        onSend={() => list.current?.scrollTo(0, list.current.scrollHeight)}
+      />
     </>
   );
 }

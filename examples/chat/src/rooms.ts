@@ -10,22 +10,35 @@ const socket = { kind: "bidi", input: Room, output: z.unknown(), endless: true }
 
 @Service("rooms", { uses: [messages, messageIds, present], interceptors: [allow("*")] })
 export class Rooms {
-  @Method({ input: Post, http: "POST /rooms/:room/messages" })
-  async say(input: z.infer<typeof Post>, ctx: Context) {
-    await post(ctx, input);
+  @Method({ input: Post, output: z.string(), http: "POST /rooms/:room/messages" })
+  say(input: z.infer<typeof Post>, ctx: Context) {
+    return post(ctx, input);
   }
 
   @Method({ ...socket, http: "GET /rooms/:room/messages" })
   async *messages(input: AsyncIterable<z.infer<typeof Room>>, ctx: Context) {
-    for await (const { room } of input) yield* ctx.use(messages).watch({ prefix: `${room}/` });
+    for await (const { room } of input) {
+      yield* withHeartbeats(ctx.use(messages).watch({ prefix: `${room}/` }));
+    }
   }
 
   @Method({ ...socket, http: "GET /rooms/:room/people" })
   async *people(input: AsyncIterable<z.infer<typeof Room>>, ctx: Context) {
     for await (const { room } of input) {
       ctx.waitUntil(stayPresent(ctx, `${room}/${crypto.randomUUID()}`));
-      yield* ctx.use(present).watch({ prefix: `${room}/` });
+      yield* withHeartbeats(ctx.use(present).watch({ prefix: `${room}/` }));
     }
+  }
+}
+
+/** Adds an item after five quiet seconds, so that a page can tell a quiet room from a dead socket. */
+async function* withHeartbeats<T>(watch: AsyncIterable<T>) {
+  const changes = watch[Symbol.asyncIterator]();
+  for (let next = changes.next();;) {
+    const result = await Promise.race([next, sleep(5000, undefined, { ref: false })]);
+    if (result?.done) return;
+    yield result?.value ?? { type: "heartbeat" };
+    if (result) next = changes.next();
   }
 }
 

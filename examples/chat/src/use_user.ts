@@ -24,6 +24,12 @@ export function useUser() {
     channel.onmessage = () => setChecks((count) => count + 1);
     return () => channel.close();
   }, []);
+  useEffect(() => {
+    if (user !== null) return;
+    // A tab on another port shares the cookie, but not the channel.
+    const timer = setInterval(() => document.hidden || setChecks((count) => count + 1), 3000);
+    return () => clearInterval(timer);
+  }, [user]);
   useEffect(() =>
     keepTrying((signal) =>
       login.me(undefined, { signal }).then(setUser, (error) => {

@@ -6,6 +6,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { freePorts } from "../../../tools/servers/server.ts";
@@ -261,6 +262,137 @@ describe("examples/chat", { skip: without("chromium") }, () => {
     await ada.sees("button", "Log in");
   });
 
+  test("tabs on two ports show the last user, and never post as another", LONG, async () => {
+    await using context = await browser.createBrowserContext();
+    const urlAt = (at) => `http://localhost:${ports[at]}/?room=ports`;
+    const first = await openTab(context, urlAt(0));
+    const second = await openTab(context, urlAt(1));
+    // Keep the second tab at its form, and later keep the first one from learning who has logged in.
+    let blind = second;
+    for (const tab of [first, second]) {
+      await tab.page.bringToFront();
+      await tab.sees("button", "Log in");
+      await tab.intercept(
+        "*/me",
+        "Request",
+        ({ pass, fail }) => (blind === tab ? fail() : pass()).catch(() => {}),
+      );
+    }
+    await first.logIn("ada");
+    const [cookie] = await context.cookies();
+    await second.page.bringToFront();
+    blind = first;
+    await second.logIn("bob");
+    const headers = { cookie: `${cookie.name}=${cookie.value}` };
+    await until(async () => (await fetch(`http://localhost:${ports[0]}/me`, { headers })).status === 401);
+    await first.say("From ada");
+    await first.sees(`li .text, ${ALERTS}`, "From ada|You are not logged in");
+    blind = undefined;
+    await first.sees("#user, #people, article, li", "bob|bob");
+
+    await first.press("Log out");
+    await second.sees("button", "Log in");
+    await first.logIn("eve");
+    await second.page.bringToFront();
+    await second.sees("#user", "eve");
+  });
+
+  test("a message stays while the sockets are silent, and the page connects again", LONG, async () => {
+    await using ada = await enter("ada", "silent", 0);
+    await ada.sees("[role=status]", "Here: ada");
+    ada.balancer.silenceWebSockets();
+    await ada.say("Hello");
+    await ada.sees("article .text, li .text, li i", "Hello|Sent");
+    await ada.sees("[role=status]", "Connecting…");
+    await ada.sees("article .text, li", "Hello");
+
+    // A quiet room is not taken for a dead one.
+    await ada.sees("[role=status]", "Here: ada");
+    const session = await ada.page.createCDPSession();
+    let [opened, heartbeats] = [0, 0];
+    session.on("Network.webSocketCreated", () => opened++);
+    session.on(
+      "Network.webSocketFrameReceived",
+      ({ response }) => heartbeats += /heartbeat/.test(response.payloadData),
+    );
+    await session.send("Network.enable");
+    await sleep(16_000);
+    assert.ok(heartbeats >= 2, `${heartbeats}`);
+    assert.equal(opened, 0);
+  });
+
+  test("a stopped answer says whether its tool has run", LONG, async () => {
+    await using ada = await enter("ada", "outcome", 0);
+    const post = (path, body) =>
+      ada.page.evaluate(
+        (path, body) =>
+          fetch(path, { method: "POST", headers: { "content-type": "application/json" }, body })
+            .then(({ ok }) => ok),
+        path,
+        JSON.stringify(body),
+      );
+    const decisions = [];
+    ada.page.on("request", (one) => one.url().endsWith("/decisions") && decisions.push(one.url()));
+    const pauses = [0, 10, 30, 100, 400];
+    for (const [at, pause] of pauses.entries()) {
+      await ada.say("@assistant Create a ticket");
+      await Promise.all([
+        ada.page.waitForResponse((one) => one.url().endsWith("/decisions")),
+        ada.press("Approve"),
+      ]);
+      await sleep(pause);
+      assert.ok(await post(decisions[at].replace(/decisions$/, "stop"), {}));
+      await ada.sees(
+        ".assistant:not(.writing) .outcome",
+        new RegExp(`^(?:The tool has (?:not )?run\\|?){${at + 1}}$`),
+      );
+    }
+    await project.write(
+      "tickets.ts",
+      `import { connect } from "@muon/muon";
+      import { kv } from "@muon/muon/os";
+      import * as z from "zod";
+      await using mesh = await connect();
+      const values = async (name) => Array.fromAsync(mesh.use(kv(name, z.any())).list());
+      const created = (await values("chat.tickets")).filter(({ value }) => value.title).map(({ key }) => key);
+      const parts = (await values("chat.messages")).filter(({ key }) => key.startsWith("outcome/"))
+        .flatMap(({ value }) => value.content.parts).filter((part) => part.toolCallId);
+      console.log(parts.map((part) => created.includes(part.toolCallId) ? "The tool has run" : "The tool has not run").join("|"));`,
+    );
+    await ada.sees(".outcome", (await project.sh("bun tickets.ts")).trim());
+  });
+
+  test("of a tool and the stop of its answer, the first one counts", LONG, async () => {
+    await project.write(
+      "race.ts",
+      `import { connect } from "@muon/muon";
+      import { toolsOf, withOutcome } from "./src/tools.ts";
+      await using mesh = await connect();
+      const run = (toolCallId) => toolsOf(mesh).createTicket.execute({ title: "A" }, { toolCallId });
+      const approved = { type: "tool-createTicket", state: "approval-responded", approval: { approved: true } };
+      const stop = async (toolCallId) => (await withOutcome(mesh, { ...approved, toolCallId })).output;
+      console.log(await run("a"), await stop("a"), await stop("b"), await run("b"), await stop("b"));`,
+    );
+    assert.equal(await project.sh("bun race.ts"), "created created stopped stopped stopped\n");
+  });
+
+  test("the error of a logout goes away when the user goes on", LONG, async () => {
+    await using ada = await enter("ada", "staying", 0);
+    await ada.intercept("*/logout", "Request", ({ fail }) => fail());
+    await ada.press("Log out");
+    await ada.sees(ALERTS, "The server cannot be reached");
+    await ada.say("Still here");
+    await ada.sees(`article .text, ${ALERTS}`, "Still here");
+  });
+
+  test("an address does not ask the assistant", LONG, async () => {
+    await using ada = await enter("ada", "address", 0);
+    await ada.type(
+      "x@assistant.example\n@assistant.example\nhttps://a.example/@assistant\nHi, @assistant.\n",
+    );
+    await ada.sees("article b", "ada|ada|ada|ada|Assistant");
+  });
+
   test("with latency, each message is sent once, whole and in order", LONG, async () => {
     await using ada = await enter("ada", "latency", 0);
     await ada.page.emulateNetworkConditions({ download: -1, upload: -1, latency: 600 });
@@ -372,9 +504,26 @@ describe("examples/chat", { skip: without("chromium") }, () => {
       });
     await ada.sees("article:last-child .text", url);
     assert.ok(await isNewestShown());
+    await ada.page.$eval("article", (oldest) => oldest.scrollIntoView());
+    assert.ok(!await isNewestShown());
     await ada.say("The newest");
     await ada.sees("article:last-child .text", "The newest");
     assert.ok(await isNewestShown());
+  });
+
+  test("a phone has a header of two lines, however long the names are", LONG, async () => {
+    for (
+      const [name, room] of [["Maximiliane von Hohenzollern2", "general"], ["W".repeat(40), "w".repeat(40)]]
+    ) {
+      await using user = await enter(name, room, 0);
+      await user.page.setViewport({ width: 320, height: 568, isMobile: true });
+      await user.say("Hello");
+      await user.sees("article .text", "Hello");
+      const boxOf = async (selector) => await (await user.page.$(selector)).boundingBox();
+      const [header, button] = [await boxOf("main > header"), await boxOf("header button")];
+      assert.ok(header.height < 80 && button.x + button.width <= 320, JSON.stringify([header, button]));
+      assert.ok((await boxOf("section")).height > 300);
+    }
   });
 
   test("names and rooms are checked in plain words", LONG, async () => {
@@ -417,7 +566,7 @@ describe("examples/chat", { skip: without("chromium") }, () => {
   test("a model that fails leaves an incomplete answer, and the room goes on", LONG, async () => {
     await using ada = await enter("ada", "failure", 0);
     await ada.say("@assistant Please fail");
-    await ada.sees(".incomplete i", "did not finish");
+    await ada.sees(".incomplete :is(i, .reason)", "did not finish|The model has failed");
     await ada.say("@assistant Hello");
     await ada.sees(".assistant.complete .text", ANSWER);
   });
