@@ -67,7 +67,7 @@ test(
     await until(() => callCount >= 60 * CALLS_PER_SECOND, { limit: 120_000 });
 
     await page.reload();
-    await shows(/\d findings?/, ".to-findings");
+    await shows(/calls failed/, ".look");
     assert.ok(await page.$eval(".plan", (map) => map.getBoundingClientRect().bottom < innerHeight));
     await page.locator('.plan .box[title="printer"]').click();
     await click("Failed calls");

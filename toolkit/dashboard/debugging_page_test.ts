@@ -125,4 +125,15 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
     assert.equal(await page.$$eval(".plan .box", (found) => found.length), CHAIN + 1);
     assert.equal(await page.$eval(".map", (map) => map.scrollWidth - map.clientWidth), 0);
   });
+
+  test("findings leave a long map in a laptop's window, and its header leads to them", async () => {
+    await page.setViewport({ width: 1280, height: 800 });
+    await assert.rejects(mesh.call("link1", "Link1.Add", {}));
+    const isInView = (selector: string) =>
+      page.$eval(selector, (element) => element.getBoundingClientRect().bottom <= innerHeight);
+    await page.waitForSelector(".to-findings", { visible: true });
+    assert.ok(await isInView(".plan"));
+    await page.locator(".to-findings").click();
+    await until(() => isInView(".look li"));
+  });
 });

@@ -135,6 +135,7 @@ export function CallTable({ state, traces, chosenId, filters, isNarrow = false }
                 : undefined}>
                 <span>${withoutPrefix(state, span.service)} </span>${methodNameOf(state, span)}
               </a>
+              ${span.from && html`<small>from ${withoutPrefix(state, span.from)}</small>`}
             </td>
             ${!isNarrow && html`
               <td class="wide strip">

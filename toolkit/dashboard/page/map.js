@@ -33,6 +33,8 @@ import { FAILING_SHARE_THRESHOLD, WireLine, wireThrough } from "./wires.js";
 
 /** With more services than this, the map uses its compact sizes. */
 const MAX_SERVICES_AT_NORMAL_SIZE = 16;
+/** With more columns of services than this, the map needs the whole width of a laptop's window. */
+const MAX_COLUMNS_BESIDE_FINDINGS = 3;
 /**
  * The map's sizes in px: a service's box (`width`, `height`), the smallest and largest space between columns (`gap`,
  * `widest`), and the vertical space that a service and a passing line take (`heights`).
@@ -167,7 +169,9 @@ export function ServiceMap({ state }) {
   );
 
   return html`
-    <div class=${`map ${isSmall ? "small" : ""}`} ref=${containerRef}>
+    <div class=${`map ${isSmall ? "small" : ""} ${
+      serviceColumnCount > MAX_COLUMNS_BESIDE_FINDINGS ? "long" : ""
+    }`} ref=${containerRef}>
       ${places.size > 0 && html`
         <div class="plan" style=${{ height: `${totalHeight}px`, width: `${width}px`, zoom: String(zoom) }}>
           <svg width=${width} height=${totalHeight} aria-hidden="true">

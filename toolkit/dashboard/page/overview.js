@@ -80,10 +80,9 @@ export function Overview({ state }) {
           <p class="keys"><span class="key flow">calls</span><span class="key event">events</span></p>
           ${insights.length > 0 && html`
             <button type="button" class=${`to-findings ${insights[0].isBroken ? "broken" : ""}`}
-              onClick=${() => document.querySelector(".look")?.scrollIntoView()}>${formatCount(
-                insights.length,
-                "finding",
-              )} ↓</button>
+              onClick=${() => document.querySelector(".look")?.scrollIntoView()}>
+              ↓ ${insights.length > 1 && `1 of ${insights.length}: `}${insights[0].title}
+            </button>
           `}
         </header>
         <${ServiceMap} state=${state} />
