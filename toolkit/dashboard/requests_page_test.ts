@@ -6,14 +6,20 @@ import process from "node:process";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { basicAuth } from "hono/basic-auth";
-import { Method, Service } from "../../mod.ts";
+import { createService, Method, Service, system } from "../../mod.ts";
 import { allow, auth } from "../../os/mod.ts";
+import { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
-import { IN_PROCESS, publicDoor } from "../../tests/support/entry_points.ts";
+import { openDashboard } from "../../tests/support/dashboard.ts";
+import { fetchDoor, IN_PROCESS, publicDoor } from "../../tests/support/entry_points.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { without } from "../../tools/programs.ts";
+import { openGateway } from "../../web/gateway/gateway.ts";
 import { defineWeb } from "../../web/site/mod.ts";
+import { readCommandLine } from "../process/command_line.ts";
+import { MeshMonitor } from "./monitor.ts";
+import { createDashboardHandler } from "./server.ts";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -89,8 +95,41 @@ test(
     await shows(failed.filter((row) => row.startsWith("POST")));
     await page.goForward();
     await page.waitForFunction(() => document.querySelector(".details h2")?.textContent === "shop refund");
+
+    const headers = { "content-type": "application/json" };
+    await site.send("POST /refund", { headers, body: "{oops" });
+    await site.send("POST /refund", { headers: { origin: "https://evil.example" } });
+    await site.send("GET /about", { headers: { host: "evil.example" } });
+    await page.mouse.move(0, 0);
+    await page.evaluate(() => void (location.hash = "/requests"));
+    for (const reason of [/JSON/, /https:\/\/evil\.example/, /another name than "evil\.example"/]) {
+      const reasons = () =>
+        page.$$eval(".requests .line small", (all) => all.map((each) => each.innerText).join());
+      await until(async () => reason.test(await reasons())).catch(async () =>
+        assert.match(await reasons(), reason)
+      );
+    }
+    await page.locator("xpath///td[small[contains(., 'JSON')]]/a").click();
+    await page.waitForFunction(() =>
+      /It failed in shop refund: .*JSON/.test(document.querySelector(".origin")?.innerText)
+    );
   },
 );
+
+test("a request that a gateway has refused leads to the reason", { skip: without("chromium") }, async () => {
+  await using service = createService(IN_PROCESS).handle(Shop);
+  await service.start();
+  await using line = await readCommandLine([], { flags: {}, system: await system(), code: IN_PROCESS });
+  await using monitor = new MeshMonitor(line);
+  const requests = new RequestRecorder(line.system, (request) => monitor.requests.add(request));
+  await using gateway = await openGateway({ mesh: service, web: defineWeb() }, { requests });
+  const headers = { "content-type": "application/json" };
+  await gateway.fetch(new Request("http://localhost/refund", { method: "POST", headers, body: "{oops" }));
+  await using server = await fetchDoor(createDashboardHandler({ line, monitor }));
+  await using dashboard = await openDashboard(`http://${server.address}/#/requests`);
+  await dashboard.click("POST /refund");
+  await dashboard.shows(/The response was 400: cannot read JSON/, ".details");
+});
 
 test(
   "the overview shows a site that fails before any method runs",

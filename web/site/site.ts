@@ -358,7 +358,7 @@ async function siteResponseOf(pending: ResponseOrPromise): Promise<SiteResponse>
   // Represent an upgrade as 204, because a `Response` cannot have the status 101.
   return bareResponse.status === 101
     ? { response: responseOf({ ...bareResponse, status: 204 }), upgrade: bareResponse }
-    : { response: responseOf(bareResponse) };
+    : { response: responseOf(bareResponse), error: bareResponse.error };
 }
 
 /**

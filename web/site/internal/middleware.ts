@@ -66,6 +66,8 @@ export interface MiddlewareRunnerOptions
 export interface SiteResponse {
   readonly response: Response;
   readonly upgrade?: ProxyAnswer | undefined;
+  /** The error with which muon has responded, unless a middleware has changed the status. */
+  readonly error?: ProxyAnswer["error"];
   /**
    * The body of the response, if the entry point has created it as bytes or a string, and no middleware has read or
    * replaced it.
@@ -120,7 +122,8 @@ export class MiddlewareRunner {
         path: pathOf(original),
         headers: refusalCorsHeaders(original),
       };
-      return { response: responseOf(withPrivate(refuseMisroutedCall(refusedRequest, router))) };
+      const refusal = refuseMisroutedCall(refusedRequest, router);
+      return { response: responseOf(withPrivate(refusal)), error: refusal.error };
     }
     // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
     const refusesOverSocket = requestContext.isUpgrade && isRefusedOverSocket(original, this.#options.cors);
@@ -136,7 +139,8 @@ export class MiddlewareRunner {
       request ??= this.#requestFactory.of(original, delivery);
       view = this.#middlewareViewOf(request, routeAt);
     } catch (error) {
-      return { response: responseOf(withPrivate(refuseRestRequest(original, error))) };
+      const refusal = refuseRestRequest(original, error);
+      return { response: responseOf(withPrivate(refusal)), error: refusal.error };
     }
     request = view?.middlewareRequest ?? request;
     const isPlainHttp = request.url.startsWith("http:");
@@ -202,7 +206,8 @@ export class MiddlewareRunner {
       return { response: await toTypedClientError(response, pathOf(request), callProgress) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
-    const result = { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
+    const error = response.status === muonResponse?.status ? muonResponse.error : undefined;
+    const result = { response, upgrade, error, bufferedBody: handler.wholeBodyOf(response) };
     // Look at both responses, because a cache responds without a method, and a filter may drop the method's headers.
     const variant = muonResponse?.headers[TYPED_CALL_HEADER] ??
       (callProgress && response.headers.get(TYPED_CALL_HEADER));
