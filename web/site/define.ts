@@ -110,7 +110,7 @@ function openEntryPoint(
   services: readonly ServiceDefinition[],
   options: SiteEntryPointOptions,
 ): SiteEntryPoint {
-  const { app, expose, rate, timeout = options.defaultTimeout ?? WEB_TIMEOUT } = web;
+  const { expose, rate, timeout = options.defaultTimeout ?? WEB_TIMEOUT } = web;
   const { routesByHost, hasOnlyFetchHandler, log } = options;
   const trustedProxies = web.trustedProxies ?? (routesByHost || hasOnlyFetchHandler ? 0 : undefined);
   const limits = limitsOf(options.limits);
