@@ -319,6 +319,7 @@ export class MeshMonitor implements AsyncDisposable {
       ...this.#deadLetters.view && { letters: this.#deadLetters.view },
       ...this.#backlog.view !== undefined && { backlog: this.#backlog.view },
       findings,
+      isChecking: this.#liveFindings.isChecking,
       traces: this.archive.traces.take(),
     });
   }

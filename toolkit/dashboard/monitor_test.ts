@@ -38,6 +38,12 @@ test("nodes are asked once a second however many pages are open, and not at all 
   assert.equal(await seconds(10), 10);
   assert.deepEqual(updates[0]!.nodes!.map(({ service, state }) => [service, state]), [["greeter", "ok"]]);
   assert.equal(updates.at(-1)!.services, undefined, "what has not changed is sent once");
+  const checking = updates.flatMap(({ isChecking }) => isChecking ?? []);
+  assert.deepEqual(
+    [checking[0], checking.at(-1)],
+    [true, false],
+    "no findings mean nothing until each check has run",
+  );
   const late = monitor.listen((update) => void updates.push(JSON.parse(update)));
   assert.equal(updates.at(-1)!.services!.length, 1, "a page that is opened later gets everything");
 

@@ -23,7 +23,8 @@ const COUNTER_SNAPSHOT_INTERVAL = 30_000;
 
 /** The last result of a check. */
 interface CheckState {
-  findings: readonly Finding[];
+  /** @default {the check has not finished yet} */
+  findings?: readonly Finding[];
   /** When the check may run again, in ms on the monotonic clock. */
   nextRunAt: number;
   /** The ids of the nodes that were registered when the check last ran. */
@@ -37,7 +38,7 @@ interface CheckState {
 export class LiveFindings {
   readonly #clock: Clock;
   readonly #checkStates = new Map<Check, CheckState>(
-    CHECKS.map((check) => [check, { findings: [], nextRunAt: 0 }]),
+    CHECKS.map((check) => [check, { nextRunAt: 0 }]),
   );
   #counterSnapshots = {
     older: new Map<string, NodeStatistics>(),
@@ -52,6 +53,11 @@ export class LiveFindings {
   /** The counters of each node as they were up to a minute ago, by node id. */
   get earlierStatsByNode(): ReadonlyMap<string, NodeStatistics> {
     return this.#counterSnapshots.older;
+  }
+
+  /** Whether a check has no result yet, so that an empty list of findings does not mean that all is well. */
+  get isChecking(): boolean {
+    return this.#checkStates.values().some(({ findings }) => findings === undefined);
   }
 
   /** Starts the checks that are due, and returns the latest findings that report a problem. */
@@ -85,7 +91,7 @@ export class LiveFindings {
       result.deployment = deploymentKey;
       void this.#run(check, { result, survey: check.cost === "deployed" ? muonSnapshot : snapshot });
     }
-    return [...this.#checkStates.values()].flatMap(({ findings }) => findings).filter(({ ok }) =>
+    return [...this.#checkStates.values()].flatMap(({ findings = [] }) => findings).filter(({ ok }) =>
       ok !== true
     );
   }

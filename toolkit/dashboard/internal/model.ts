@@ -51,6 +51,8 @@ export interface Update {
   readonly backlog?: Omit<Backlog, "unread"> & { readonly isPartial: boolean } | null;
   /** The problems that `muon doctor` would report. Checks that pass are omitted. */
   readonly findings?: readonly Finding[];
+  /** Whether a check has no result yet, so that `findings` may be incomplete. */
+  readonly isChecking?: boolean;
   /** The request traces that are new or have changed. */
   readonly traces?: readonly Trace[];
 }

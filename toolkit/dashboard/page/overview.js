@@ -102,7 +102,8 @@ function FindingsPanel({ state, insights }) {
   return html`
     <section class="panel look">
       <header><h2>Worth a look</h2></header>
-      ${insights.length === 0 && html`<p class="empty">Nothing stands out.</p>`}
+      ${insights.length === 0 &&
+        html`<p class="empty">${state.isChecking ? "Looking for problems…" : "Nothing stands out."}</p>`}
       <ul>
         ${insights.slice(0, showsAll ? undefined : MAX_SHOWN_FINDINGS).map((
           { title, cause, next, href, link, isBroken },

@@ -38,6 +38,7 @@ const EMPTY_STATE = {
   history: [],
   edges: [],
   findings: [],
+  isChecking: true,
   topics: [],
   letters: undefined,
   backlog: undefined,
