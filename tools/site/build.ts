@@ -13,7 +13,7 @@ import { deadLinks } from "./dead_links.ts";
 import { firstPageOf } from "./first_page.ts";
 import { installTools } from "./install.ts";
 import { llmsText } from "./llms.ts";
-import { navigationOf } from "./navigation.ts";
+import { navigationOf, tasksOf } from "./navigation.ts";
 import { type Pages, readPages } from "./pages.ts";
 import { redirectsOf } from "./redirects.ts";
 import { sidebarOf, sitePathOf } from "./sidebar.ts";
@@ -62,7 +62,8 @@ async function writeSource(source: string, pages: Pages, base: string): Promise<
   for (const folder of [source, join(source, "public")]) {
     await cp(join(ROOT, "docs", "images"), join(folder, "docs", "images"), { recursive: true });
   }
-  const settings = JSON.stringify({ base, sidebar: sidebarOf(navigationOf(pages)) });
+  const navigation = navigationOf(pages);
+  const settings = JSON.stringify({ base, sidebar: sidebarOf(navigation), tasks: tasksOf(navigation) });
   await write(
     join(source, ".vitepress", "config.js"),
     `import { configOf } from "../../config.js";

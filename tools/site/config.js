@@ -5,24 +5,16 @@
  */
 
 import { slug } from "github-slugger";
+import { searchOptionsOf } from "./search_index.js";
 import { sitePathOf } from "./sidebar.ts";
-import { MINI_SEARCH } from "./theme/search.js";
-
-const SEARCH = {
-  detailedView: true,
-  // Of an API page, only the name and the summary are found. Its members would double the size of the index.
-  _render: (source, env, markdown) =>
-    markdown.render(env.relativePath.startsWith("api/") ? source.split("\n## ")[0] : source, env),
-  miniSearch: MINI_SEARCH,
-};
 
 /**
  * Returns the settings.
  *
- * @param {{ base: string, sidebar: object[], api: object }} site The base path, the sidebar of the manual, and the
- * sidebars of the API reference by their paths.
+ * @param {{ base: string, sidebar: object[], api: object, tasks: object }} site The base path, the sidebar of the
+ * manual, the sidebars of the API reference by their paths, and what each page helps to do.
  */
-export function configOf({ base, sidebar, api }) {
+export function configOf({ base, sidebar, api, tasks }) {
   return {
     base,
     title: "muon",
@@ -35,7 +27,7 @@ export function configOf({ base, sidebar, api }) {
     // Otherwise each page would contain all sidebars.
     metaChunk: true,
     // Some parts of Mermaid are larger than Vite's limit of 500 kB, and so is the index of the search.
-    vite: { build: { chunkSizeWarningLimit: 2500 } },
+    vite: { build: { chunkSizeWarningLimit: 3000 } },
     markdown: {
       html: false,
       attrs: { disable: true },
@@ -54,7 +46,7 @@ export function configOf({ base, sidebar, api }) {
       ],
       sidebar: { "/": sidebar, ...api },
       outline: [2, 3],
-      search: { provider: "local", options: SEARCH },
+      search: { provider: "local", options: searchOptionsOf(tasks) },
     },
   };
 }

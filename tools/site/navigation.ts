@@ -40,6 +40,14 @@ export function navigationOf(pages: Pages): Group[] {
   return groupsOf(pages.get(INDEX)!, 2, pages);
 }
 
+/** Returns what the index says about each page, by the page's address in the site. */
+export function tasksOf(navigation: readonly Group[]): Record<string, string> {
+  return Object.fromEntries(navigation.flatMap(({ entries, groups }) => [
+    ...entries.map(({ path, about = "" }) => [`/${path.replace(/\.md$/, ".html")}`, about]),
+    ...Object.entries(tasksOf(groups)),
+  ]));
+}
+
 function groupsOf(markdown: string, level: number, pages: Pages): Group[] {
   const sections = markdown.split(new RegExp(`^#{${level}} `, "m")).slice(1);
   return sections.map((section): Group => {

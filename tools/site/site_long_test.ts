@@ -59,6 +59,14 @@ const EXACT_SEARCHES = {
   "getting started": "docs/start.html",
   "Brokers that store events": "docs/reference/brokers.html#brokers-that-store-events",
   "nodes that fail": "docs/guides/load_balancing.html#nodes-that-fail",
+  waitUntil: "api/muon/interfaces/Context.html#waituntil",
+  "ctx.signal": "api/muon/interfaces/Context.html#signal",
+  idempotencyKey: "api/muon/interfaces/CallOptions.html#idempotencykey",
+  "how do I retry a failed call": "docs/guides/retries_and_timeouts.html",
+  "how do I log in a user": "docs/guides/login.html",
+  "how do I test a service": "docs/guides/testing.html",
+  "How can I run a job every night?": "docs/guides/scheduled_jobs.html",
+  "how do I shut down gracefully": "docs/guides/start_and_stop.html",
 };
 
 describe("the site", { skip: without("chromium") }, () => {
@@ -208,7 +216,7 @@ describe("the site", { skip: without("chromium") }, () => {
     assert.deepEqual(missed, []);
   });
 
-  test("puts an exact name or heading first", async () => {
+  test("puts an exact name or heading first, and the guide that a question asks for", async () => {
     const missed = [];
     await using tab = await open("");
     await tab.page.locator("#local-search button").click();
@@ -320,6 +328,19 @@ describe("the site", { skip: without("chromium") }, () => {
     for (const path of paths) {
       assert.equal(await (await fetch(site + path)).text(), await readFile(join(copy, path), "utf8"), path);
     }
+  });
+
+  test("serves a page without its extension, Markdown as text, and a page for a wrong address", async () => {
+    for (const [path, full] of [["docs/start", "docs/start.html"], ["docs", "docs/"]]) {
+      await using tab = await open(path);
+      assert.equal(tab.page.url(), site + full);
+    }
+    await using text = await browser.newPage();
+    await text.goto(`${site}docs/start.md`);
+    assert.match(await text.$eval("body", (body) => body.innerText), /^# Start/);
+    const missing = await fetch(`${site}docs/gone`);
+    assert.equal(missing.status, 404);
+    assert.match(await missing.text(), /<title>404/);
   });
 
   test("is not built with a base that is no path", async () => {
