@@ -142,7 +142,7 @@ describe("the form of a call", { skip: without("chromium") }, () => {
     await dashboard.open("/services/saved/charge");
     await retype("user", "ad");
     await first[Symbol.asyncDispose]();
-    await dashboard.shows(/no node any more/);
+    await dashboard.shows(/saved has no node/);
     await deploy("saved", "1", { reason: z.string(), user: z.string() });
     await dashboard.shows(/reason/, ".call");
     await dashboard.page.keyboard.type("a");
@@ -270,8 +270,9 @@ describe("the form of a call", { skip: without("chromium") }, () => {
     await page.waitForSelector(".console input:focus");
     await page.keyboard.sendCharacter(command);
     await page.keyboard.press("Enter");
+    const count = received.length + 1;
     await click("Yes, run it");
-    await shows(new RegExp(`call ${received.length + 1} on|exit code`), ".console");
+    await shows(new RegExp(`call ${count} on|exit code`), ".console");
     assert.deepEqual(received.slice(-2), [input, input]);
     await shows(/^ok$/, ".console [role=status]");
   });
