@@ -37,6 +37,8 @@ const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 export interface AppRequestState {
   /** Comes with each request, because several services may share an application. */
   readonly log: Logger;
+  /** The error that a route or a middleware has thrown, and that muon has logged. @default {none} */
+  thrown?: Error;
 }
 
 /** `c.env` belongs to the user, and a copy of muon other than the server's may read it. */
@@ -67,9 +69,10 @@ export function logErrors(app: object, defaultApp: object): void {
   const { errorHandler } = defaultApp as HandlesErrors;
   if (errorHandler === undefined || (app as HandlesErrors).errorHandler !== errorHandler) return;
   (app as HandlesErrors).onError?.((error, context) => {
-    const log = "getResponse" in error ? undefined : requestStateOf(context)?.log;
-    if (log === undefined) return errorHandler(error, context);
-    log.error("a route failed", { method: context.req.method, path: context.req.path, error });
+    const state = "getResponse" in error ? undefined : requestStateOf(context);
+    if (state?.log === undefined) return errorHandler(error, context);
+    state.thrown = error;
+    state.log.error("a route failed", { method: context.req.method, path: context.req.path, error });
     return context.text("Internal Server Error", 500);
   });
 }

@@ -102,7 +102,7 @@ test(
     await site.send("GET /about", { headers: { host: "evil.example" } });
     await page.mouse.move(0, 0);
     await page.evaluate(() => void (location.hash = "/requests"));
-    for (const reason of [/JSON/, /https:\/\/evil\.example/, /another name than "evil\.example"/]) {
+    for (const reason of [/JSON/, /https:\/\/evil\.example/, /another name than "evil\.example"/, /a bug/]) {
       const reasons = () =>
         page.$$eval(".requests .line small", (all) => all.map((each) => each.innerText).join());
       await until(async () => reason.test(await reasons())).catch(async () =>

@@ -92,7 +92,7 @@ export interface RecordedRequest {
   readonly account?: string | undefined;
   /** Id of the trace of the call that the request caused. @default {not known} */
   readonly trace?: string | undefined;
-  /** The message of the error with which muon has responded. @default {the response is no error of muon} */
+  /** The message of the error that a route has thrown, or with which muon has responded. @default {none} */
   readonly error?: string | undefined;
 }
 

@@ -7,6 +7,7 @@
 import type { OpenSpan } from "../../../runtime/base/model/span.ts";
 import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../../runtime/base/model/call.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { isGetOrHead } from "../../rest/body.ts";
 import { middlewareFor, setRequestState } from "../../../runtime/service/hono_app.ts";
 import type { Page } from "../../../runtime/base/http/cors.ts";
@@ -66,7 +67,7 @@ export interface MiddlewareRunnerOptions
 export interface SiteResponse {
   readonly response: Response;
   readonly upgrade?: ProxyAnswer | undefined;
-  /** The error with which muon has responded, unless a middleware has changed the status. */
+  /** What the application has thrown, or else the error with which muon has responded, unless a middleware has changed the status. */
   readonly error?: ProxyAnswer["error"];
   /**
    * The body of the response, if the entry point has created it as bytes or a string, and no middleware has read or
@@ -206,7 +207,12 @@ export class MiddlewareRunner {
       return { response: await toTypedClientError(response, pathOf(request), callProgress) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
-    const error = response.status === muonResponse?.status ? muonResponse.error : undefined;
+    const { thrown } = routeRequestState;
+    const error = thrown !== undefined
+      ? MuonError.from(thrown)
+      : response.status === muonResponse?.status
+      ? muonResponse.error
+      : undefined;
     const result = { response, upgrade, error, bufferedBody: handler.wholeBodyOf(response) };
     // Look at both responses, because a cache responds without a method, and a filter may drop the method's headers.
     const variant = muonResponse?.headers[TYPED_CALL_HEADER] ??
