@@ -36,8 +36,8 @@ export interface Finding {
 
 /** What a finding is about: a service, one of its methods, jobs, subscriptions or workflows, or events in general. */
 export interface FindingSubject {
-  /** The kind of subject. `failure` means failed calls, deliveries or job runs. */
-  readonly kind: "service" | "failure" | "events" | "workflow";
+  /** The kind of subject. `failure` means failed calls, deliveries or job runs, and `absence` a called service without a node. */
+  readonly kind: "service" | "absence" | "failure" | "events" | "workflow";
   readonly service?: string;
   /** The name of the endpoint, job, topic or workflow. */
   readonly name?: string;

@@ -147,7 +147,7 @@ export function checkMissingServices(
         [...new Set(callsToService.map(({ from: callerName }) => callerName))].join(", ")
       } to it have failed`,
       next: "start it, or compare the names: muon list",
-      about: { kind: "service", service: callsToService[0]!.from },
+      about: { kind: "absence", service: serviceName },
     }),
   );
 }

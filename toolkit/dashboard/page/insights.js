@@ -25,17 +25,17 @@ import { workflowLinkOf } from "./run.js";
  */
 export function insightsOf(state) {
   const seenKeys = new Set();
-  const goneServices = state.services.filter(({ isGone }) => isGone).map(({ name, leftAt }) => ({
-    title: `${name} has no node${leftAt === undefined ? "" : " any more"}`,
-    next: "Start it again. If you have retired it, it leaves this page ten minutes after its last call.",
-    ...leftAt === undefined
-      ? { href: linkTo(["calls"], { service: name, show: "failed" }), link: "Show the failed calls" }
-      : {
-        cause: `Its last node left ${formatAge((state.time - leftAt) / 1_000)} ago.`,
-        href: linkTo(["logs"], { service: name }),
-        link: "Show its log",
-      },
-    isBroken: true,
+  // A service that others still call has a finding. One that nobody misses may have been stopped on purpose.
+  const unmissedServices = state.services.filter(({ name, isGone }) =>
+    isGone && !state.findings.some(({ about }) => about?.kind === "absence" && about.service === name)
+  ).map(({ name }) => ({
+    rank: 3.5,
+    insight: {
+      title: `${name} has no node`,
+      next: "Start it again. If you have retired it, it leaves this page ten minutes after its last call.",
+      isBroken: true,
+      ...linkOf(state, { kind: "absence", service: name }),
+    },
   }));
   const findings = state.findings.map((finding) => {
     const { ok, what, next, isUrgent = false, cause, about } = finding;
@@ -48,8 +48,8 @@ export function insightsOf(state) {
     const rank = (isBroken ? 0 : 4) + (seenKeys.has(key) ? 2 : 0) + Number(isCausedByOthers);
     seenKeys.add(key);
     return { rank, insight: { title: what, cause, next, isBroken, ...linkOf(state, about) } };
-  }).sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);
-  return [...goneServices, ...findings];
+  });
+  return [...findings, ...unmissedServices].sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);
 }
 
 /**
@@ -65,6 +65,16 @@ function linkOf(state, about) {
   const { kind, service = "", name } = about;
   if (kind === "events") return { href: "#/events", link: "Show events" };
   if (kind === "workflow") return { href: workflowLinkOf(service, name), link: "Show its runs" };
+  if (kind === "absence") {
+    const { leftAt } = state.services.find((each) => each.name === service) ?? {};
+    return leftAt === undefined
+      ? { href: linkTo(["calls"], { service, show: "failed" }), link: "Show the failed calls" }
+      : {
+        cause: `Its last node left ${formatAge((state.time - leftAt) / 1_000)} ago.`,
+        href: linkTo(["logs"], { service }),
+        link: "Show its log",
+      };
+  }
   if (kind !== "failure") return { href: `#/services/${service}`, link: "Show the service" };
   // A finding about a job has the name of its method instead of the endpoint.
   const endpoint = state.services.find((each) => each.name === service)?.methods

@@ -144,7 +144,9 @@ export function ServiceMap({ state }) {
    */
   const xOf = ({ column, id }) =>
     id === "" ? MARGIN : leftOffset + (column - (hasOutside ? 1 : 0)) * columnStep;
-  const idleServices = services.filter(({ name }) => !places.has(name))
+  // The counters of a service are gone with its nodes, so nobody knows whether it was idle.
+  const goneServices = services.filter(({ name, isGone }) => isGone && !places.has(name));
+  const idleServices = services.filter(({ name, isGone }) => !isGone && !places.has(name))
     .sort((a, b) => Number(isOsService(a.name)) - Number(isOsService(b.name)));
   const wires = routes.map(({ edge, path }) => {
     const key = `${edge.from}>${edge.to}>${edge.topic}`;
@@ -189,6 +191,11 @@ export function ServiceMap({ state }) {
             const positionStyle = { left: `${xOf(place)}px`, top: `${place.y - sizes.height / 2}px` };
             return html`<${ServiceBox} key=${name} state=${state} name=${name} style=${positionStyle} />`;
           })}
+        </div>
+      `}
+      ${goneServices.length > 0 && html`
+        <div class="quiet">
+          ${goneServices.map(({ name }) => html`<${ServiceBox} key=${name} state=${state} name=${name} />`)}
         </div>
       `}
       ${idleServices.length > 0 && html`

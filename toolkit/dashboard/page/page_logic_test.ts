@@ -247,6 +247,28 @@ test("findings begin where a failure began, and one service does not crowd out t
   assert.deepEqual(insightsOf(state).map(({ title }) => title), ["pay a", "shop buy", "pay b", "versions"]);
 });
 
+test("a service that others miss comes first and once, and one that nobody calls after the failures", () => {
+  const urgent = (what, about) => ({ ok: "warn", isUrgent: true, what, about });
+  const state = applyUpdate(undefined, {
+    time: 9_000,
+    services: ["old", "pay"].map((name) => ({ name, isGone: true, leftAt: 1_000 })),
+    edges: [{ from: "", to: "shop", rate: 9, errors: 9 }, { from: "shop", to: "pay", rate: 9, errors: 9 }],
+    findings: [
+      { ok: "warn", what: "versions" },
+      urgent("shop fails", { kind: "failure", service: "shop", name: "buy" }),
+      urgent("shop misses pay", { kind: "absence", service: "pay" }),
+    ],
+  });
+  const insights = insightsOf(state);
+  assert.deepEqual(insights.map(({ title }) => title), [
+    "shop misses pay",
+    "shop fails",
+    "old has no node",
+    "versions",
+  ]);
+  assert.equal(insights[0].href, "#/logs?service=pay");
+});
+
 test("names keep their common beginning hidden beside muon os, whose names stay whole", () => {
   const names = ["acme.shop.orders", "acme.shop.users", "muon.kv"];
   const state = applyUpdate(undefined, { time: 1, services: names.map((name) => ({ name })) });
