@@ -254,6 +254,8 @@ export interface TimedTask extends OpenTask {
   readonly began: number;
   /** Whether the task has no recorded attempt, and no node works on its run. @default {false} */
   readonly isWaitingToBegin?: true;
+  /** When the last attempt of a step failed, if that has blocked the run. @default {the task is not blocked} */
+  readonly blockedAt?: number | undefined;
   /** When the task ended. @default {the task is open} */
   readonly ended?: number | undefined;
   /** Number of attempts that have failed. */

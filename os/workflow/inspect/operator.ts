@@ -176,6 +176,10 @@ async function detailsOf(
   const openNames = new Set(openTasks.map(({ name }) => name));
   const tasks = allTasks.filter(({ name }, index) =>
     index >= allTasks.length - MAX_TIMELINE_TASKS || openNames.has(name)
+  ).map((task) =>
+    runRecord.state === "blocked" && task.outcome === "open" && task.failures > 0
+      ? { ...task, blockedAt: task.failedAt.at(-1) }
+      : task
   );
   return {
     ...statusOf({

@@ -140,6 +140,17 @@ test("the runs of a paused workflow say so, and each is listed only under the st
   assert.doesNotMatch(await muon("shop order blocked"), /pause/);
 });
 
+test("a step that has blocked its run says so, and its time stands still", async () => {
+  await using cluster = new VirtualCluster();
+  const Shop = shopWith(async (_, flow) => {
+    await flow.step("charge", () => Promise.reject(new Error("a bug")), { retry: { attempts: 1 } });
+  });
+  await workflows(await cluster.start((one) => one.handle(Shop), { log: SILENT }), "shop").order("a").start();
+  await cluster.clock.advance(60_000);
+  const { out } = await cluster.muon("workflows shop order a");
+  assert.match(out, /step charge +\S+ +\d+ms .* blocked; error in attempt 1: a bug/);
+});
+
 test("a workflow is paused and resumed while its nodes are down, but only in a store that has its runs", async () => {
   await using cluster = new VirtualCluster();
   const first = await startShop(cluster);

@@ -259,7 +259,7 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
     `+${durationText(task.began - startedAt)}`,
     ...task.isWaitingToBegin
       ? ["–", ""]
-      : [durationText((task.ended ?? run.now) - task.began), timelineBarOf(task, run)],
+      : [durationText((task.ended ?? task.blockedAt ?? run.now) - task.began), timelineBarOf(task, run)],
     task.outcome === "failed" ? { text: taskResultText(task), colour: "red" } : taskResultText(task),
   ]);
   const omittedTasksNote = omittedTaskCount === 0
@@ -283,7 +283,7 @@ function dueText(dueAt: number, { now, pausedAt }: RunDetails): string {
 
 /** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
 function timelineBarOf(
-  { began: taskStartedAt, ended: taskEndedAt, until: waitEndsAt }: TimedTask,
+  { began: taskStartedAt, blockedAt, ended: taskEndedAt = blockedAt, until: waitEndsAt }: TimedTask,
   { tasks, now }: RunDetails,
 ): string {
   const timelineStartAt = tasks[0]!.began;
@@ -305,7 +305,9 @@ function taskResultText(task: TimedTask): string {
   if (task.isWaitingToBegin) return "waits to begin";
   const awaitedDescription = awaitedText(task);
   const openStatusText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
-  const outcomeText = outcome === "open"
+  const outcomeText = task.blockedAt !== undefined
+    ? "blocked"
+    : outcome === "open"
     ? openStatusText
     : signalName === undefined
     ? outcome

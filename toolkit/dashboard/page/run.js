@@ -174,7 +174,8 @@ function timeLineOf({ tasks, omitted, ended, now, state }, service) {
     return html`<i class=${kind} style=${style} />`;
   };
   const rows = tasks.map((task) => {
-    const { type, name, outcome, began, ended: end = now, until = 0, failedAt, failures, reason } = task;
+    const { type, name, outcome, began, until = 0, failedAt, failures, reason } = task;
+    const end = task.ended ?? task.blockedAt ?? now;
     const isPause = type === "sleep" || type === "wait" || type === "call";
     return html`
       <li>
