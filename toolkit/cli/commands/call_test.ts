@@ -179,4 +179,10 @@ test("a set is typed as a list, and a map as an object or as pairs", async () =>
     either: [1],
     tree: new Set(),
   }, new Set(["a"])]);
+  await call("put", 'days=["2030-01-31"]');
+  await call("put", 'byId={"7":{"name":"x"}}');
+  assert.match(await call("put", "days=monday"), /expected set, received string/);
+  assert.deepEqual(calls.slice(2), [{ days: new Set([new Date("2030-01-31")]) }, {
+    byId: new Map([[7, { name: "x" }]]),
+  }]);
 });
