@@ -74,7 +74,8 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
     await open("/calls");
     await shows(/"name": "Ada"[^]*"greeting": "Welcome"/);
     assert.doesNotMatch(await text(), /hunter/);
-    await page.click(".payload > button");
+    await page.locator(".calls a.row").click();
+    await page.locator(".payload > button").click();
     await shows(/Replace \[redacted\]/);
     assert.equal(await page.$eval(".payload form", (form) => form.checkValidity()), false);
     await page.$eval("#field-recorded", (field) => {
@@ -85,6 +86,13 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
     await (await page.waitForSelector(".question .main")).click();
     await shows(/Show the call/);
     assert.deepEqual(received, [ada, ada], await text());
+    await page.locator(".response a[href^='#/calls/']").click();
+    await page.waitForSelector("#field-recorded", { hidden: true });
+    await page.goBack();
+    await shows(/Show the call/);
+    assert.match(await page.$eval("#field-recorded", (field) => field.value), /hunter2/);
+    // A list stands still while the pointer rests on it.
+    await page.mouse.move(0, 0);
   });
 
   test("payloads need the variable, and a reader who asks for them", async () => {

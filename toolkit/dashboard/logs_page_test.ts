@@ -134,7 +134,14 @@ describe("many lines and calls on the page", { skip: without("chromium") }, () =
     await open("/logs?words=not+sampled");
     await click("not sampled");
     await shows(/Only the log of this call is known[^]*not sampled .*after=field/, ".details");
+    const [idWithoutCalls] = await texts(".details code.trace-id");
+    await open("/console");
+    await page.waitForSelector(".console input:focus");
+    await page.keyboard.type(`trace ${idWithoutCalls}\n`);
+    await shows(/^No node has a call of this trace[^]*not sampled/, ".values");
 
+    await open("/calls?service=quiet&endpoint=Quiet.Jam");
+    await shows(/Calls that succeed quickly are not listed/);
     await open("/calls?service=quiet&show=failed");
     await shows(/It failed in quiet jam: red \ufffdevil[^]*may be partial/, ".details");
     await shows(/^noisy pass/, ".details h2");

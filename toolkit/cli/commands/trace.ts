@@ -65,7 +65,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       ];
       const traceStartAt = Math.min(...spans.map(({ span }) => span.start));
       io.out(formatTable(columns, spanTreeRowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
-    }
+    } else io.out(styleOf(io).dim("No node has a call of this trace, only log lines.") + "\n");
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }

@@ -100,6 +100,13 @@ function useDefaultTraceId(query, page) {
   return shown.current.id ??= (traces.find((trace) => failureOriginOf(trace) !== undefined) ?? traces[0])?.id;
 }
 
+function WhatIsRecorded() {
+  return html`
+    Nodes record calls that fail or take longer than 500 ms. Those that run in a terminal record all calls, and so do all with${" "}
+    <code>OTEL_TRACES_SAMPLER_ARG=1</code>.
+  `;
+}
+
 /**
  * @param {{ state: State, traces: readonly Trace[], chosenId?: string, filters?: Filters, isNarrow?: boolean }} props
  */
@@ -107,14 +114,16 @@ export function CallTable({ state, traces, chosenId, filters, isNarrow = false }
   if (traces.length === 0) {
     return html`
       <p class="empty">
-        ${queryOf(filters ?? {}) === ""
-          ? "None yet."
-          : "No call fits."} Nodes record calls that fail or take longer than 500 ms. Those that run in a terminal record all calls,
-        and so do all with <code>OTEL_TRACES_SAMPLER_ARG=1</code>.
+        ${queryOf(filters ?? {}) === "" ? "None yet." : "No call fits."} <${WhatIsRecorded} />
       </p>
     `;
   }
+  // Only a sampled span has an id. A list without one would make a healthy system look as if all calls failed.
+  const isUnsampled = filters?.show !== "failed" &&
+    traces.every(({ spans }) => spans.every(({ id }) => id === undefined));
   return html`
+    ${isUnsampled &&
+      html`<p class="empty">Calls that succeed quickly are not listed. <${WhatIsRecorded} /></p>`}
     <${Table} class="pauses" columns=${[
       "Time",
       "Call",

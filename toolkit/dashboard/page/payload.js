@@ -7,7 +7,8 @@
 import { queryOf } from "./address.js";
 import { useRequest } from "./asked.js";
 import { CallPanel, HighlightedJson } from "./call_panel.js";
-import { html, useState } from "./preact.js";
+import { useKeptState } from "./kept_state.js";
+import { html } from "./preact.js";
 
 /** @import { PayloadView, SpanView, VersionDetails } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
@@ -18,7 +19,7 @@ export function Payload({ state, trace, span }) {
   const { value: payload } = useRequest(`-/payload${queryOf({ span: span.id, trace })}`, {
     interval: Infinity,
   });
-  const [isSending, setSending] = useState(false);
+  const [isSending, setSending] = useKeptState(`sending ${span.id}`, false);
   if (payload === undefined) return null;
   if (payload === null) {
     return html`<p class="empty">The input and output of this call are no longer known.</p>`;

@@ -249,9 +249,9 @@ function Runs({ overview, recount }) {
   const emptyText = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
   const controls = { filters, onChange };
   const buttons = actionsFor(filter).map((action) =>
-    html`<${ActionButton} action=${() => applyFilter(filter, action)}>${
-      BULK_ACTION_LABELS[action][0]
-    } all…<//>`
+    html`<${ActionButton} disabled=${
+      page !== undefined && runs.length === 0 && !next && !after
+    } action=${() => applyFilter(filter, action)}>${BULK_ACTION_LABELS[action][0]} all…<//>`
   );
   return html`
     <${PausePanel} overview=${overview} changed=${onRunsChanged} />
