@@ -157,4 +157,4 @@ export type { ResourceFact, ResourceReport } from "./runtime/base/model/resource
 
 // Users' declaration files need these names for inferred types.
 export type { DriverBase } from "./runtime/broker/driver.ts";
-export type { Upload } from "./runtime/base/model/upload.ts";
+export type { Upload } from "./runtime/base/model/http_route.ts";

@@ -41,7 +41,7 @@ export type { FakeEvent } from "./testing/fake_events.ts";
 export { type FakeOutbox, fakeOutbox } from "./testing/fake_outbox.ts";
 export { type Fake, replace } from "./testing/replace.ts";
 export { replay } from "./testing/replay.ts";
-export type { ExportedJournal } from "./runtime/base/model/workflow.ts";
+export type { ExportedJournal } from "./runtime/server/workflows.ts";
 export { simulate, type SimulateOptions, SimulationError } from "./testing/simulate.ts";
 export type {
   SimulatedProcess,

@@ -10,8 +10,9 @@ import type { RecordOptions } from "../runtime/base/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/base/model/definition.ts";
 import type { Interceptor } from "../runtime/base/model/interceptor.ts";
 import type { JobDefinition } from "../runtime/base/model/job.ts";
+import type { WorkflowJob } from "../runtime/server/workflows.ts";
 import type { AnySchema } from "../runtime/base/schema/schema.ts";
-import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
+import type { WorkflowContract } from "./workflow_contract.ts";
 import { didYouMean } from "../runtime/base/util/suggest.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
@@ -72,8 +73,7 @@ export interface AddedMethod {
 }
 
 /** What a workflow adds to its service: a job that works on its runs, and the methods that reach them. */
-export interface WorkflowParts
-  extends Required<Pick<JobDefinition, "scheduler" | "workflow">>, Pick<JobDefinition, "storedName"> {
+export interface WorkflowParts extends Omit<WorkflowJob, "member"> {
   /** One method for each operation. */
   readonly methods: readonly AddedMethod[];
 }

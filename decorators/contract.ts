@@ -32,7 +32,7 @@ import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./e
 import { missingFieldFinder } from "./internal/missing_fields.ts";
 import { Problems } from "./problems.ts";
 
-export type { WorkflowContract } from "../runtime/base/model/workflow.ts";
+export type { WorkflowContract } from "./workflow_contract.ts";
 export type { Calls, Contract, ContractOptions, MethodContract } from "./contract_types.ts";
 
 const RENAME_HINT = `the option name: "…"`;

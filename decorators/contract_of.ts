@@ -10,7 +10,7 @@ import { errorsProblem } from "../runtime/base/model/error_options.ts";
 import { valueText } from "../runtime/base/model/errors.ts";
 import { checkNames } from "../runtime/base/model/policy.ts";
 import { schemaProblem } from "../runtime/base/schema/schema.ts";
-import { WORKFLOW_CONTRACT_OPTIONS } from "../runtime/base/model/workflow.ts";
+import { WORKFLOW_CONTRACT_OPTIONS } from "./workflow_contract.ts";
 import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
 import type { MissingFieldFinder } from "./internal/missing_fields.ts";
 import type { Problems } from "./problems.ts";

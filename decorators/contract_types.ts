@@ -10,7 +10,7 @@ import type { DataOf, Throws } from "../runtime/base/model/declared_errors.ts";
 import type { ServiceDefinition } from "../runtime/base/model/definition.ts";
 import type { Arrived } from "../runtime/base/schema/arrived.ts";
 import type { StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
-import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
+import type { WorkflowContract } from "./workflow_contract.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./internal/route_types.ts";
 import type { Misfit, Parsed, Wire } from "./types.ts";

@@ -83,12 +83,9 @@ export type { PolicyProvider } from "../runtime/base/model/policy_provider.ts";
 export type { BucketDescription, DeclaredBucket } from "../runtime/base/schema/declared_buckets.ts";
 export type { EndpointDescription, ErrorDescription } from "../runtime/base/schema/description.ts";
 export type { Share } from "../runtime/base/model/senders.ts";
-export type {
-  ExportedJournal,
-  WorkflowContract,
-  WorkflowDescription,
-  WorkflowMethod,
-} from "../runtime/base/model/workflow.ts";
+export type { ExportedJournal, WorkflowMethod } from "../runtime/server/workflows.ts";
+export type { WorkflowDescription } from "../runtime/base/schema/data_changes.ts";
+export type { WorkflowContract } from "./workflow_contract.ts";
 export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts";
 export type { RecordHub } from "../runtime/registry/driver.ts";
 export type { Zlib } from "../interop/go_micro/mdns/payload.ts";
@@ -142,7 +139,7 @@ export type {
 export type { CallParent, CallRepeater, SignalCalls } from "../runtime/client/client.ts";
 export type { Detachment, DetachmentOptions } from "../runtime/client/detachment.ts";
 export type { RecentTotals } from "../runtime/base/model/recent_counts.ts";
-export type { SiteReport, SiteStats } from "../runtime/base/model/site_stats.ts";
+export type { SiteReport, SiteStats } from "../runtime/service/site_stats.ts";
 export type {
   OpenSpan,
   OverGrpc,

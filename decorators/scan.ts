@@ -26,7 +26,7 @@ import { type Interceptor, interceptorsProblem } from "../runtime/base/model/int
 import type { JobDefinition } from "../runtime/base/model/job.ts";
 import { isKey } from "../runtime/base/model/metadata.ts";
 import { type AnyResource, usesProblem } from "../runtime/base/model/resource.ts";
-import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
+import type { WorkflowContract } from "./workflow_contract.ts";
 import { checkCallable, checkEndpointNames, compact, readInterceptors, readMethod } from "./endpoint.ts";
 import { checkImplementation, implemented } from "./internal/implemented.ts";
 import { withInheritedInterceptors } from "./internal/inherited_interceptors.ts";

@@ -5,14 +5,14 @@
  */
 
 import { uniqueIdOf } from "../runtime/broker/rules.ts";
-import { ACCOUNT, type VerifiedAccount } from "../runtime/base/model/authorization.ts";
+import { ACCOUNT, type VerifiedAccount } from "../runtime/server/account.ts";
 import type { PublishOptions } from "../runtime/base/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/base/model/context.ts";
 import { DECLARED_ERROR_DETAIL } from "../runtime/base/model/declared_detail.ts";
 import { MuonError } from "../runtime/base/model/errors.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/base/model/metadata.ts";
 import { isOnlyBound } from "../runtime/base/model/resource.ts";
-import { BEARER, tokenScheme } from "../runtime/base/model/token_scheme.ts";
+import { BEARER, tokenScheme } from "../runtime/config/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/base/model/trace.ts";
 import { SILENT } from "../runtime/base/log/logger.ts";
 import { checkOptionNames } from "../runtime/base/util/unknown_options.ts";

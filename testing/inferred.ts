@@ -15,5 +15,5 @@ export type {
 export type { EventLoop } from "./event_loop.ts";
 export type { Channel, NetworkFaults } from "./network_faults.ts";
 export type { VirtualLink } from "./virtual_link.ts";
-export type { Upload } from "../runtime/base/model/upload.ts";
-export type { VerifiedAccount } from "../runtime/base/model/authorization.ts";
+export type { Upload } from "../runtime/base/model/http_route.ts";
+export type { VerifiedAccount } from "../runtime/server/account.ts";

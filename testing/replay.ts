@@ -6,7 +6,7 @@
 
 import { scan } from "../decorators/scan.ts";
 import { storedNameOf } from "../runtime/base/model/job.ts";
-import type { ExportedJournal } from "../runtime/base/model/workflow.ts";
+import { type ExportedJournal, workflowsIn } from "../runtime/server/workflows.ts";
 import { memberOf } from "../runtime/server/server.ts";
 import { realTurn } from "./turns.ts";
 
@@ -27,8 +27,8 @@ export async function replay(service: object, journal: ExportedJournal): Promise
     throw new TypeError("replay needs the parsed JSON that muon workflows export has written");
   }
   const { definition, implementation } = scan(service);
-  const job = definition.jobs?.find((candidate) => storedNameOf(candidate) === journal.workflow);
-  if (job?.workflow === undefined) {
+  const job = workflowsIn(definition.jobs).find((candidate) => storedNameOf(candidate) === journal.workflow);
+  if (job === undefined) {
     throw new TypeError(`The service "${definition.name}" has no workflow "${journal.workflow}"`);
   }
   const method = memberOf(definition, implementation, job.member);

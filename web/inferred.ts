@@ -5,7 +5,7 @@
  * @module
  */
 
-export type { HttpMethod, HttpRoute } from "../runtime/base/model/http_route.ts";
+export type { HttpMethod, HttpRoute, Upload } from "../runtime/base/model/http_route.ts";
 export type { FileFields, Schema, Shape } from "../runtime/base/schema/json_shape.ts";
 export type { Reading, RequestBody } from "./rest/body.ts";
 export type { AppRoute } from "../runtime/service/hono_app.ts";
@@ -22,4 +22,3 @@ export type { Called } from "./access/authorize.ts";
 export type { GatewayCatalog, Passed } from "./routing/handler.ts";
 export type { ExposedMethod, RouteConflict, Routes } from "./routing/routes.ts";
 export type { Catalog, CatalogOptions } from "./gateway/catalog.ts";
-export type { Upload } from "../runtime/base/model/upload.ts";

@@ -10,7 +10,7 @@ import {
   type ServiceDefinition,
 } from "../../runtime/base/model/definition.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/base/model/interceptor.ts";
-import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../../runtime/base/model/workflow.ts";
+import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../workflow_contract.ts";
 import type { Problems } from "../problems.ts";
 
 /** What the members of an implementing class declare. It does not include the options of `@Service`. */
@@ -65,7 +65,7 @@ export function checkImplementation(
       problems.add(`member "${member}" returns a stream: write kind: "server" or "bidi" in the contract`);
     }
   }
-  for (const [member, contractOptions] of Object.entries(definition.workflows ?? {})) {
+  for (const [member, contractOptions] of Object.entries<WorkflowContract>(definition.workflows ?? {})) {
     const classOptions = implementation.workflows.get(member);
     const advice = `write @Workflow({ ...TheContract.workflows.${member} })`;
     const differingOption = WORKFLOW_CONTRACT_OPTIONS.find((option) =>

@@ -63,8 +63,8 @@ export type {
   WorkflowBacklog,
   WorkflowDefinition,
   WorkflowInspector,
-  WorkflowOperation,
-} from "../../runtime/base/model/workflow.ts";
+} from "../../runtime/server/workflows.ts";
+export type { WorkflowOperation } from "../workflow_contract.ts";
 export type { Clock, Timer, TimerOptions } from "../../runtime/base/system/clock.ts";
 export type { ConnectionTimes } from "../../runtime/base/http/connection_times.ts";
 export type { SqlDatabase, SqlStatement, SqlValue } from "../../runtime/base/system/database.ts";

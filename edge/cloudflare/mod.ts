@@ -52,6 +52,7 @@ import {
 import { OBJECT_STORE_PLUGINS } from "./internal/store.ts";
 import { warmUpFor } from "./internal/warm_up.ts";
 import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "./internal/worker_types.ts";
+import { workflowsIn } from "../../runtime/server/workflows.ts";
 
 export { withAdmin } from "./admin/with_admin.ts";
 export type { MuonObjectClass } from "./internal/durable_object.ts";
@@ -93,7 +94,7 @@ export function cloudflare(
     ),
   );
   const jobNames = [...schedulersByJob.keys()];
-  const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
+  const hasWorkflows = definitions.some(({ jobs }) => workflowsIn(jobs).length > 0);
   const consumer = new QueueConsumer(definitions);
   const plugins = [BINDINGS_REGISTRY_PLUGIN, consumer.plugin, ...OBJECT_STORE_PLUGINS];
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hasToken } from "../../runtime/base/model/authorization.ts";
+import { hasToken } from "../../runtime/config/authorization.ts";
 import { type Context, valueKey } from "../../runtime/base/model/context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { GuardDescription } from "../../runtime/base/model/guard_description.ts";

@@ -14,7 +14,7 @@ import type {
   ResourceFact,
 } from "../../runtime/base/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
-import { tokenScheme } from "../../runtime/base/model/token_scheme.ts";
+import { tokenScheme } from "../../runtime/config/token_scheme.ts";
 import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/credentials.ts";

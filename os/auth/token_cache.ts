@@ -4,7 +4,7 @@
  * @module
  */
 
-import { tokenIn } from "../../runtime/base/model/token_scheme.ts";
+import { tokenIn } from "../../runtime/config/token_scheme.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import { deepFreeze } from "../shared/freeze.ts";
 import { type Account, invalidToken, type VerifiedToken } from "./auth.ts";

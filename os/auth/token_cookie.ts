@@ -4,10 +4,11 @@
  * @module
  */
 
-import { hasToken, TOKEN_COOKIE } from "../../runtime/base/model/authorization.ts";
+import { hasToken } from "../../runtime/config/authorization.ts";
+import { TOKEN_COOKIE } from "./cookie_name.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import { SET_COOKIE } from "../../runtime/base/model/metadata.ts";
-import { BEARER, tokenIn, tokenScheme } from "../../runtime/base/model/token_scheme.ts";
+import { BEARER, tokenIn, tokenScheme } from "../../runtime/config/token_scheme.ts";
 
 const COOKIE_ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
 /**

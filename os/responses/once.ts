@@ -5,7 +5,7 @@
  */
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
-import { ACCOUNT, issuerOf } from "../../runtime/base/model/authorization.ts";
+import { ACCOUNT, issuerOf } from "../../runtime/server/account.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import { isOfCall, MuonError, originOf, valueText } from "../../runtime/base/model/errors.ts";
 import { isRaisedByMuon } from "../../runtime/base/model/own_errors.ts";

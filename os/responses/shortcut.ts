@@ -10,7 +10,7 @@ import { valueText } from "../../runtime/base/model/errors.ts";
 import { ownError } from "../../runtime/base/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/base/model/resource.ts";
-import { uploadOf } from "../../runtime/base/model/upload.ts";
+import { uploadOf } from "../../runtime/base/model/http_route.ts";
 import { completeInvocationOf } from "../../runtime/server/server.ts";
 import { withMembers } from "../../runtime/server/served.ts";
 import type { Shortcut, ShortcutTarget } from "../../runtime/server/guard.ts";

@@ -10,7 +10,8 @@ import type { EndpointDefinition } from "../../runtime/base/model/definition.ts"
 import { ownError } from "../../runtime/base/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import type { Invocation } from "../../runtime/base/model/interceptor.ts";
-import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/base/model/workflow.ts";
+import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
+import { WORKFLOW, WORKFLOW_OPERATION } from "./names.ts";
 import { WORKFLOW_OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { operationSchemasOf, RUN_ID } from "./internal/schemas.ts";
 

@@ -12,7 +12,7 @@ import { type Interceptor, interceptorsProblem } from "../../runtime/base/model/
 import { checkNames, numbersOf } from "../../runtime/base/model/policy.ts";
 import { isObject } from "../../runtime/base/model/record/record.ts";
 import { schemaProblem } from "../../runtime/base/schema/schema.ts";
-import type { WorkflowOperation } from "../../runtime/base/model/workflow.ts";
+import type { WorkflowOperation } from "../../decorators/workflow_contract.ts";
 import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
 import { perSecond } from "../limits/written_rate.ts";

@@ -7,7 +7,8 @@
 
 import type { InSequence } from "../broker/broker.ts";
 import { withoutHeaders } from "../broker/rules.ts";
-import { ACCOUNT, hasToken, type VerifiedAccount } from "../base/model/authorization.ts";
+import { ACCOUNT, type VerifiedAccount } from "../server/account.ts";
+import { hasToken } from "../config/authorization.ts";
 import { type ValueKey, valueKey } from "../base/model/context.ts";
 import type { Invocation } from "../base/model/interceptor.ts";
 import { Metadata } from "../base/model/metadata.ts";

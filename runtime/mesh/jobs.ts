@@ -9,6 +9,7 @@ import type { Context } from "../base/model/context.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../base/model/job.ts";
+import { isWorkflow } from "../server/workflows.ts";
 import { Metadata } from "../base/model/metadata.ts";
 import type { SpanEnd } from "../base/model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
@@ -140,7 +141,7 @@ export function createHostedJob(
 ): HostedJob {
   const { mesh, stopping, system: { clock, entropy, platform }, components: { log, recorder, inScope } } =
     options;
-  const { member, workflow } = job;
+  const { member } = job;
   const method = memberOf(definition, implementation, member);
   const host = {
     service: definition,
@@ -155,7 +156,7 @@ export function createHostedJob(
     name: jobName,
     runs: new CallStats(),
   };
-  if (workflow === undefined) options.stats.push(stats);
+  if (!isWorkflow(job)) options.stats.push(stats);
   return {
     name: jobName,
     stopping,

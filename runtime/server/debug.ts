@@ -14,12 +14,12 @@ import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "
 import type { RecentTotals } from "../base/model/recent_counts.ts";
 import type { ResourceReport } from "../base/model/resource.ts";
 import { type Mistakes, mistakesOf } from "../base/model/call_stats.ts";
-import { findWorkflow, type RunsOnDemand, storedNameOf } from "../base/model/job.ts";
+import { findWorkflow, REREAD } from "./workflows.ts";
+import { type RunsOnDemand, storedNameOf } from "../base/model/job.ts";
 import type { Share } from "../base/model/senders.ts";
-import type { SiteReport } from "../base/model/site_stats.ts";
+import type { SiteReport } from "../service/site_stats.ts";
 import type { Decision } from "../base/model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../base/model/span.ts";
-import { REREAD } from "../base/model/workflow.ts";
 import { LATENCY_BUCKETS } from "../base/util/latency.ts";
 import { describeService } from "./internal/describe_service.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./internal/table.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { IGNORES_TOKEN } from "../base/model/authorization.ts";
+import { IGNORES_TOKEN } from "./account.ts";
 import {
   type EndpointDefinition,
   pascalCase,

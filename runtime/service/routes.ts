@@ -5,7 +5,7 @@
  */
 
 import type { Hono } from "hono";
-import type { SiteStats } from "../base/model/site_stats.ts";
+import type { SiteStats } from "./site_stats.ts";
 import type { Peer, Protocol, RequestHead } from "../base/http/host.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../base/http/cors.ts";
 import type { Logger } from "../base/log/log.ts";

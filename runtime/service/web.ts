@@ -8,7 +8,7 @@
 import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
 import type { Interceptor } from "../base/model/interceptor.ts";
 import type { Limits } from "../base/model/policy.ts";
-import type { SiteStats } from "../base/model/site_stats.ts";
+import type { SiteStats } from "./site_stats.ts";
 import type { SpanRecorder } from "../base/model/span.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import type { Clock } from "../base/system/clock.ts";

@@ -24,7 +24,7 @@ import { jsonLine, type Logger, type LogLine, messageText } from "../base/log/lo
 import { hasTelemetry } from "../base/system/packages.ts";
 import type { System } from "../base/system/platform.ts";
 import { redact, stackOf } from "../base/log/redact.ts";
-import { matchesSearch, searchSpans } from "../base/model/span_search.ts";
+import { matchesSearch, searchSpans } from "./span_search.ts";
 import { untilAborted } from "../base/util/async.ts";
 import { toHex } from "../base/util/bytes.ts";
 import { RingBuffer } from "../base/util/ring.ts";

@@ -6,7 +6,7 @@
 
 import type { Stats } from "../../plugin.ts";
 import type { RecentTotals } from "../../runtime/base/model/recent_counts.ts";
-import type { SiteReport } from "../../runtime/base/model/site_stats.ts";
+import type { SiteReport } from "../../runtime/service/site_stats.ts";
 import type { RecentStats } from "../../runtime/server/debug.ts";
 import { formatFailingChecks } from "../inspect/failing_checks.ts";
 

@@ -21,7 +21,7 @@ import {
 } from "../../os/workflow/inspect/messages.ts";
 import { changePause, type PauseResult } from "../../os/workflow/inspect/pause_call.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { WORKFLOW, WORKFLOW_BUCKET } from "../../runtime/base/model/workflow.ts";
+import { WORKFLOW, WORKFLOW_BUCKET } from "../../os/workflow/names.ts";
 import { CommandError } from "../../runtime/config/settings.ts";
 import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";

@@ -8,7 +8,7 @@ import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
-import { uploadOf } from "../../runtime/base/model/upload.ts";
+import { uploadOf } from "../../runtime/base/model/http_route.ts";
 import { repeatCheck } from "../../runtime/server/guard.ts";
 import type { Called } from "../../web/access/authorize.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";

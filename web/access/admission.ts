@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER, IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
+import { ACCOUNT_ISSUER, IGNORES_TOKEN } from "../../runtime/server/account.ts";
 import type { Logger, Peer } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/guard.ts";

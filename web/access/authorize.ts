@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER } from "../../runtime/base/model/authorization.ts";
+import { ACCOUNT_ISSUER } from "../../runtime/server/account.ts";
 import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
@@ -13,7 +13,7 @@ import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { denialReasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { isValue as isMetadataValue } from "../../runtime/base/model/metadata.ts";
-import { schemeOf, tokenIn } from "../../runtime/base/model/token_scheme.ts";
+import { schemeOf, tokenIn } from "../../runtime/config/token_scheme.ts";
 import { endpointOf } from "../../runtime/base/model/definition.ts";
 import { OptionError } from "../../runtime/config/settings.ts";
 import type { Exposure } from "../routing/exposure.ts";

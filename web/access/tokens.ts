@@ -14,7 +14,7 @@ import { TokenCache } from "../../os/auth/token_cache.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Logger, type Mesh, MuonError } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
-import { schemeOf } from "../../runtime/base/model/token_scheme.ts";
+import { schemeOf } from "../../runtime/config/token_scheme.ts";
 import { OptionError, withOptionErrors } from "../../runtime/config/settings.ts";
 
 /** Which tokens a server accepts. */

@@ -7,7 +7,7 @@
 import type { Metadata, Peer } from "../../mod.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { TYPED_OUTPUT_MARK } from "../../runtime/base/model/call.ts";
-import type { SocketNotice } from "../../runtime/base/model/typed_socket.ts";
+import type { SocketNotice } from "../client/socket_protocol.ts";
 import type { Limits } from "../../runtime/base/model/policy.ts";
 import { errorForCaller, refusal, restErrorJson } from "../rest/errors.ts";
 import { type InputTarget, restInputOf } from "../rest/input.ts";

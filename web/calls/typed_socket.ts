@@ -1,12 +1,13 @@
 /**
- * Reads the subprotocols with which the browser's typed client opens a WebSocket. `runtime/base/model/typed_socket.ts` describes
+ * Reads the subprotocols with which the browser's typed client opens a WebSocket. `web/client/socket_protocol.ts` describes
  * them.
  *
  * @module
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { METHOD_PREFIX, TOKEN_PREFIX, TYPED_SOCKET } from "../../runtime/base/model/typed_socket.ts";
+import { METHOD_PREFIX, TYPED_SOCKET } from "../client/socket_protocol.ts";
+import { TOKEN_PREFIX } from "../../runtime/base/http/token_subprotocol.ts";
 import { type Cors, pageHeaders } from "../../runtime/base/http/cors.ts";
 import type { BareHeaders, BareRequest, MessageSocket, ProxyAnswer } from "../../runtime/base/http/host.ts";
 import { subprotocols } from "../../runtime/base/http/protocol_router.ts";

@@ -19,7 +19,7 @@ import { repeatCheck } from "../../runtime/server/guard.ts";
 import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
 import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
 import { Shape } from "../../runtime/base/schema/json_shape.ts";
-import type { UploadSource } from "../../runtime/base/model/upload.ts";
+import type { UploadSource } from "../../runtime/transport/upload.ts";
 import { restStatusOf } from "../rest/errors.ts";
 import { jsonForInputs, jsonForOutputs } from "../rest/json.ts";
 import { headersForRoute, withoutInternalMetadata } from "../rest/rest_server.ts";

@@ -20,8 +20,8 @@ import { jsonHash, schemaHash } from "../../runtime/base/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/base/model/record/value_record.ts";
 import { ENDLESS } from "../../runtime/base/model/endless.ts";
 import { RESUME_BY } from "../../runtime/base/model/resume.ts";
-import { MESH_ONLY } from "../../runtime/base/model/workflow.ts";
-import { IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
+import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
+import { IGNORES_TOKEN } from "../../runtime/server/account.ts";
 
 export { isUnlisted };
 

@@ -5,7 +5,8 @@
  * @module
  */
 
-import { hasToken, TOKEN_COOKIE } from "../../runtime/base/model/authorization.ts";
+import { hasToken } from "../../runtime/config/authorization.ts";
+import { TOKEN_COOKIE } from "../../os/auth/cookie_name.ts";
 import type { Page } from "../../runtime/base/http/cors.ts";
 import type { BareHeaders } from "../../runtime/base/http/host.ts";
 import { bytesOf } from "../../runtime/base/http/body.ts";

@@ -51,12 +51,13 @@ import {
   HTTP_BODY,
   HTTP_CROSS_SITE,
   HTTP_EVENTS,
+  type Upload,
+  uploadOf,
 } from "../../runtime/base/model/http_route.ts";
 import { withTypedItemMarks } from "./typed_mark.ts";
 import { type RequestUpload, uploadOfRequest } from "./internal/upload.ts";
-import { type Upload, uploadOf } from "../../runtime/base/model/upload.ts";
 import { matchesTypedCallHeader } from "./written_request.ts";
-import { WORKFLOW } from "../../runtime/base/model/workflow.ts";
+import { WORKFLOW } from "../../os/workflow/names.ts";
 
 /**
  * The header with which a gateway asks a public port to serve only the routes of its Hono application, and no methods.

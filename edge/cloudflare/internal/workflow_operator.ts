@@ -23,6 +23,7 @@ import {
   type SelectedRun,
 } from "../../../os/workflow/inspect/messages.ts";
 import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
+import { workflowsIn } from "../../../runtime/server/workflows.ts";
 
 /**
  * Limits on the work of one request, which keep it to a few hundred store operations. Each store operation is a
@@ -76,13 +77,13 @@ async function performRequest(
   if (method !== expectedMethod) {
     throw ownError("invalid_argument", `The action ${action} needs ${expectedMethod}`);
   }
-  const workflows = services.flatMap(({ name, jobs = [] }) =>
-    jobs.filter((job) => job.workflow !== undefined).map((job) => ({
+  const workflows = services.flatMap(({ name, jobs }) =>
+    workflowsIn(jobs).map((job) => ({
       service: name,
       workflow: storedNameOf(job),
       ask: (async (operatorRequest) =>
         await joinResponseMessages(
-          (await job.workflow!.inspect(invocation.mesh, name)).respond(operatorRequest),
+          (await job.workflow.inspect(invocation.mesh, name)).respond(operatorRequest),
         )) as SendOperatorRequest,
     }))
   );

@@ -5,9 +5,10 @@
  */
 
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
-import { MESH_ONLY } from "../../../runtime/base/model/workflow.ts";
+import { MESH_ONLY } from "../../../runtime/base/model/endpoint.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
 import type { EdgeHost, EdgeOptions } from "../options.ts";
+import { workflowsIn } from "../../../runtime/server/workflows.ts";
 
 /**
  * @throws {StartError} If nothing would wake the runs of a workflow, or if unauthenticated callers could control the
@@ -18,7 +19,7 @@ export function checkWorkflows(
   options: Pick<EdgeOptions, "public">,
   host: EdgeHost | undefined,
 ): void {
-  const workflowJob = jobs.find(({ workflow }) => workflow !== undefined);
+  const [workflowJob] = workflowsIn(jobs);
   if (workflowJob !== undefined && !host?.wakesWorkflows) {
     throw new StartError(
       `The workflow ${name}/${workflowJob.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it` +

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { WorkflowBacklog } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowBacklog } from "../../../runtime/server/workflows.ts";
 import type { KvEntry } from "../../store/kv.ts";
 import type { Engine } from "../internal/engine.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";

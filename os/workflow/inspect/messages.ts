@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ExportedJournal, WorkflowBacklog } from "../../../runtime/base/model/workflow.ts";
+import type { ExportedJournal, WorkflowBacklog } from "../../../runtime/server/workflows.ts";
 import type { ChildRun, OpenTask, RunState, RunStatus, RunUpdate } from "../flow.ts";
 import type { PauseState } from "../store/pause_flag.ts";
 

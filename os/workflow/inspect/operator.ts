@@ -7,11 +7,7 @@
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { traceIdOf, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
-import {
-  type ExportedJournal,
-  REREAD,
-  type WorkflowInspector,
-} from "../../../runtime/base/model/workflow.ts";
+import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../runtime/server/workflows.ts";
 import { readStarterAccount } from "../internal/accounts.ts";
 import type { Engine } from "../internal/engine.ts";
 import { exportJournal } from "../replay/exported.ts";

@@ -9,7 +9,7 @@ import type { CallOptions } from "../../../runtime/base/model/call.ts";
 import type { Caller, Resource, ResourceContext } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
-import { WORKFLOW_BUCKET } from "../../../runtime/base/model/workflow.ts";
+import { WORKFLOW_BUCKET } from "../names.ts";
 import { type Store, stores } from "../../kv/stores.ts";
 import { callAsOwner } from "../../shared/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";

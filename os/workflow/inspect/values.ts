@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ExportedJournal } from "../../../runtime/base/model/workflow.ts";
+import type { ExportedJournal } from "../../../runtime/server/workflows.ts";
 import { fromBase64 } from "../../../runtime/base/util/bytes.ts";
 import { decode, decodeError, type JournalEntry } from "../replay/journal_entries.ts";
 

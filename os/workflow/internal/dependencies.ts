@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
-import type { ExportedJournal } from "../../../runtime/base/model/workflow.ts";
+import type { ExportedJournal } from "../../../runtime/server/workflows.ts";
 import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { WorkflowSettings } from "../options.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "./journal_entries.ts";

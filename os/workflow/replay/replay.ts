@@ -7,7 +7,7 @@
 
 import type { Throws } from "../../../runtime/base/model/declared_errors.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
-import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import { declaredError } from "../../../runtime/server/server.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { digest } from "../../responses/digest.ts";

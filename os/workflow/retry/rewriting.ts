@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import { Replay } from "../replay/replay.ts";

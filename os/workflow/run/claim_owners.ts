@@ -6,7 +6,7 @@
  */
 
 import type { ResourceContext } from "../../../runtime/base/model/context.ts";
-import { REREAD } from "../../../runtime/base/model/workflow.ts";
+import { REREAD } from "../../../runtime/server/workflows.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import { directCallOptions, recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";

@@ -7,7 +7,7 @@
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import { hasUnknownOutcome, isRaisedByMuon } from "../../../runtime/base/model/own_errors.ts";
-import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError, type RunExplanation } from "../replay/explanation.ts";
 import { type JournalTaskEntry, reasonTextOf } from "../replay/journal_entries.ts";

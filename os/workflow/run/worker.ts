@@ -6,7 +6,7 @@
  */
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
-import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { bucketOf } from "../../store/kv.ts";

@@ -5,7 +5,7 @@
  */
 
 import { utf8 } from "../util/bytes.ts";
-import { TOKEN_PREFIX } from "../model/typed_socket.ts";
+import { TOKEN_PREFIX } from "./token_subprotocol.ts";
 import { MuonError } from "../model/errors.ts";
 import type { BareAnswer, HostOptions, Peer, Protocol, RequestHead } from "./host.ts";
 import type { NativeConnection, NativeOptions } from "./native_server.ts";

@@ -15,7 +15,6 @@ import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
 import type { ProtoFile } from "./proto_file.ts";
 import { type AnyResource, usesProblem } from "./resource.ts";
 import type { AnySchema } from "../schema/schema.ts";
-import type { WorkflowContract } from "./workflow.ts";
 
 export type { Kind };
 
@@ -139,7 +138,7 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   /** Whether `contract` or `proto` has made it. It then lacks what only the server has, such as `once`. @default {false} */
   readonly isContract?: boolean;
   /** The workflows of a contract, which its class must have. @default {none} */
-  readonly workflows?: Readonly<Record<string, WorkflowContract>>;
+  readonly workflows?: Readonly<Record<string, Pick<Endpoint, "input" | "output">>>;
 }
 
 /** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */

@@ -186,3 +186,18 @@ export function parseHttpRoute(text: unknown): HttpRoute {
   }
   return { method: method as HttpMethod, path, parameters: parameterNames };
 }
+
+/** The upload that a method takes. */
+export interface Upload {
+  /** The field of the input that gets the stream. */
+  readonly field: string;
+  /** The largest upload, in bytes. */
+  readonly maxSize: number;
+}
+
+/** Returns the upload that an endpoint's metadata declares, if there is one. */
+export function uploadOf(metadata: Endpoint["metadata"]): Upload | undefined {
+  const maxSize = Number(metadata?.[UPLOAD_MAX_SIZE]);
+  const field = metadata?.[HTTP_BODY];
+  return maxSize > 0 && field !== undefined ? { field, maxSize } : undefined;
+}

@@ -6,7 +6,6 @@
 
 import type { Resource } from "./context.ts";
 import type { Status } from "./errors.ts";
-import type { WorkflowDefinition } from "./workflow.ts";
 
 /** One job of a service. */
 export interface JobDefinition {
@@ -16,8 +15,6 @@ export interface JobDefinition {
   readonly storedName?: string | undefined;
   /** The scheduler that decides when the job runs. This resource must also be listed in `uses` of the service. */
   readonly scheduler: Resource<Scheduler>;
-  /** Describes the method if it is a workflow. */
-  readonly workflow?: WorkflowDefinition;
 }
 
 /** Returns the name by which stores, other nodes and operators know a job or a workflow. */
@@ -25,16 +22,6 @@ export function storedNameOf(
   { member, storedName = member }: Pick<JobDefinition, "member" | "storedName">,
 ): string {
   return storedName;
-}
-
-/** Returns the workflow whose stored name or method name is `name`. Within a service, no name refers to two jobs. */
-export function findWorkflow(
-  jobs: readonly JobDefinition[] | undefined,
-  name: unknown,
-): JobDefinition | undefined {
-  return jobs?.find((job) =>
-    job.workflow !== undefined && (job.member === name || storedNameOf(job) === name)
-  );
 }
 
 /** Decides when a job runs. */

@@ -6,7 +6,6 @@
  * @module
  */
 
-import type { WorkflowDescription } from "../model/workflow.ts";
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
 import { rewriteWarningsOf } from "./internal/rewrite_warnings.ts";
@@ -16,6 +15,23 @@ import {
   type SchemaDifference,
   withPathPrefix,
 } from "./internal/schema_comparison.ts";
+
+/**
+ * A workflow in the response of `Debug.Describe`. Its schemas describe the values that a journal stores, which are the
+ * outputs of the workflow's schemas.
+ */
+export interface WorkflowDescription {
+  /** The stored name of the workflow. */
+  readonly name: string;
+  /** The version that new runs get. */
+  readonly version: number;
+  /** JSON Schema of a stored input; `null`: the workflow has no schema. */
+  readonly input: Record<string, unknown> | null;
+  /** JSON Schema of a stored output. @default {the workflow has no schema} */
+  readonly output?: Record<string, unknown>;
+  /** JSON Schemas of the stored data of the workflow's signals, by signal name. */
+  readonly signals: Readonly<Record<string, Record<string, unknown>>>;
+}
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {

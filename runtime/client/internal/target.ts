@@ -25,7 +25,7 @@ import { Metadata, type MetadataInit } from "../../base/model/metadata.ts";
 import { isUnlisted } from "../../base/model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../../base/model/record/record.ts";
 import { RESUME_BY } from "../../base/model/resume.ts";
-import { type Upload, uploadOf } from "../../base/model/upload.ts";
+import { type Upload, uploadOf } from "../../base/model/http_route.ts";
 import { isAuthority } from "../../base/system/host_port.ts";
 import type { RequestHeader } from "../../transport/transport.ts";
 import { unknownName } from "../../base/util/suggest.ts";

@@ -1,12 +1,12 @@
 /**
- * Turns the input of a method that takes an upload into the messages that `model/upload.ts` describes.
+ * Turns the input of a method that takes an upload into the messages that `transport/upload.ts` describes.
  *
  * @module
  */
 
 import type { Marshal } from "../../codec/codec.ts";
 import { MuonError } from "../../base/model/errors.ts";
-import type { UploadHeader, UploadSource } from "../../base/model/upload.ts";
+import type { UploadHeader, UploadSource } from "../../transport/upload.ts";
 
 /** The largest message with bytes of an upload. It must be far below `maxMessage`, whatever the size of a chunk. */
 const MAX_CHUNK = 65_536;

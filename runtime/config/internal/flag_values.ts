@@ -6,7 +6,7 @@
 
 import { PART_NAME } from "../../base/system/data_risks.ts";
 import { parseOrigin } from "../../base/http/cors.ts";
-import { isTokenScheme, SCHEME_RULE } from "../../base/model/authorization.ts";
+import { isTokenScheme, SCHEME_RULE } from "../authorization.ts";
 import type { OwnFlag } from "../../base/model/custom_flags.ts";
 import { checkServiceName } from "../../base/model/definition.ts";
 import { isHostPort, parseAddress } from "../../base/system/host_port.ts";

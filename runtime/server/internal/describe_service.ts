@@ -14,9 +14,10 @@ import {
 import { describeEndpoint, type EndpointDescription } from "../../base/schema/description.ts";
 import { type AnySchema, jsonSchema } from "../../base/schema/schema.ts";
 import { storedSchema } from "./stored_schema.ts";
-import type { WorkflowDescription } from "../../base/model/workflow.ts";
+import type { WorkflowDescription } from "../../base/schema/data_changes.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
+import { workflowsIn } from "../workflows.ts";
 
 /** Response of `Debug.Describe`. */
 export interface Description {
@@ -82,19 +83,17 @@ export function describeService(
   };
 }
 
-function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescription[] {
-  return jobs.flatMap(({ workflow, ...job }): WorkflowDescription | [] =>
-    workflow === undefined ? [] : {
-      name: storedNameOf(job),
-      version: workflow.version,
-      input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
-      ...workflow.output !== undefined && { output: jsonSchema(workflow.output, "output").schema },
-      signals: Object.fromEntries(
-        Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
-      ),
-      ...voidSignalsOf(workflow.signals),
-    }
-  );
+function describeWorkflows({ jobs }: ServiceDefinition): WorkflowDescription[] {
+  return workflowsIn(jobs).map(({ workflow, ...job }) => ({
+    name: storedNameOf(job),
+    version: workflow.version,
+    input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
+    ...workflow.output !== undefined && { output: jsonSchema(workflow.output, "output").schema },
+    signals: Object.fromEntries(
+      Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
+    ),
+    ...voidSignalsOf(workflow.signals),
+  }));
 }
 
 /** Lists the workflow signals that have no value, because JSON Schema cannot express that. */

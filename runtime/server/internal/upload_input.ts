@@ -1,5 +1,5 @@
 /**
- * Builds the input of a method that takes an upload. `model/upload.ts` describes the messages of such a call.
+ * Builds the input of a method that takes an upload. `transport/upload.ts` describes the messages of such a call.
  *
  * @module
  */
@@ -12,13 +12,9 @@ import { LIMITS } from "../../base/model/policy.ts";
 import { isObject } from "../../base/model/record/record.ts";
 import { Shape } from "../../base/schema/json_shape.ts";
 import { jsonSchema } from "../../base/schema/schema.ts";
-import {
-  receiveUpload,
-  type Upload,
-  UPLOAD_HEADER_FIELDS,
-  type UploadHeader,
-  uploadOf,
-} from "../../base/model/upload.ts";
+import { receiveUpload, UPLOAD_HEADER_FIELDS } from "../upload.ts";
+import { type Upload, uploadOf } from "../../base/model/http_route.ts";
+import type { UploadHeader } from "../../transport/upload.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import type { HttpCall } from "../../transport/http_calls.ts";
 import type { IncomingCall } from "../../transport/transport.ts";

@@ -10,7 +10,7 @@ import type { Host, Protocol } from "../../base/http/host.ts";
 import { routesOf } from "../../base/model/http_route.ts";
 import { connectionTimesOf } from "../../base/http/connection_times.ts";
 import { LIMITS, limitsOf } from "../../base/model/policy.ts";
-import { SiteStats } from "../../base/model/site_stats.ts";
+import { SiteStats } from "../site_stats.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../../transport/transport.ts";
 import { advertisedAddress } from "../../config/values.ts";
 import { notFoundLogger } from "../../server/server.ts";

@@ -14,6 +14,7 @@ import type { Clock } from "../../base/system/clock.ts";
 import { counter, gauge } from "../../base/util/metrics_text.ts";
 import { CachedCount } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
+import { workflowsIn } from "../../server/workflows.ts";
 
 /** The parts of a service that provide metrics. */
 export interface ServiceMetricSources
@@ -33,7 +34,7 @@ export function serviceMetrics(
   let readWorkflows: (() => Promise<string>) | undefined;
   const workflowMetricsText = async (): Promise<string> => {
     const services = server.services.map(({ definition }) => definition);
-    if (!services.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined))) return "";
+    if (!services.some(({ jobs }) => workflowsIn(jobs).length > 0)) return "";
     const { workflowMetrics } = await importApart(() => import("./workflow_metrics.ts"), clock);
     readWorkflows ??= await workflowMetrics(services, mesh, clock);
     return await readWorkflows();

@@ -7,7 +7,7 @@
 import type { MeshCore } from "../../mesh/mesh_core.ts";
 import type { ServiceDefinition } from "../../base/model/definition.ts";
 import { storedNameOf } from "../../base/model/job.ts";
-import type { WorkflowBacklog, WorkflowInspector } from "../../base/model/workflow.ts";
+import { type WorkflowBacklog, type WorkflowInspector, workflowsIn } from "../../server/workflows.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import { counter, gauge, type Labels } from "../../base/util/metrics_text.ts";
 import { CachedCount } from "./backlog.ts";
@@ -26,9 +26,9 @@ export async function workflowMetrics(
   clock: Clock,
 ): Promise<() => Promise<string>> {
   const workflows = await Promise.all(
-    services.flatMap(({ name: service, jobs = [] }) =>
-      jobs.filter(({ workflow }) => workflow !== undefined).map(async (job) => {
-        const { ended, backlog } = await job.workflow!.inspect(mesh, service);
+    services.flatMap(({ name: service, jobs }) =>
+      workflowsIn(jobs).map(async (job) => {
+        const { ended, backlog } = await job.workflow.inspect(mesh, service);
         return {
           labels: { service, workflow: storedNameOf(job) },
           ended,

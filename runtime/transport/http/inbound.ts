@@ -11,7 +11,7 @@ import { gzip } from "../../base/util/compression.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../base/http/host.ts";
 import { Metadata } from "../../base/model/metadata.ts";
-import type { UploadSource } from "../../base/model/upload.ts";
+import type { UploadSource } from "../upload.ts";
 import { headersRefusal } from "../internal/metadata_limit.ts";
 import { rejected } from "../../base/util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";

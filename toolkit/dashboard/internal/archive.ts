@@ -7,7 +7,7 @@
 
 import type { ServiceRecord } from "../../../plugin.ts";
 import type { RecentRequest, SpanSearch } from "../../../runtime/base/model/span.ts";
-import { searchSpans } from "../../../runtime/base/model/span_search.ts";
+import { searchSpans } from "../../../runtime/tracing/span_search.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type LogQuery, LogStore } from "./logs.ts";
 import type { CallPage, FoundTrace, Line, LogPage, PayloadView } from "./model.ts";

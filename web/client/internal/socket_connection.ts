@@ -1,16 +1,12 @@
 /**
- * One WebSocket of a call. `runtime/base/model/typed_socket.ts` describes its messages.
+ * One WebSocket of a call. `web/client/socket_protocol.ts` describes its messages.
  *
  * @module
  */
 
 import { TYPED_OUTPUT_MARK } from "../../../runtime/base/model/call.ts";
-import {
-  METHOD_PREFIX,
-  type SocketNotice,
-  TOKEN_PREFIX,
-  TYPED_SOCKET,
-} from "../../../runtime/base/model/typed_socket.ts";
+import { METHOD_PREFIX, type SocketNotice, TYPED_SOCKET } from "../socket_protocol.ts";
+import { TOKEN_PREFIX } from "../../../runtime/base/http/token_subprotocol.ts";
 import {
   buildOrRefuse,
   CallError,

@@ -13,7 +13,7 @@ import {
   unionMembersOf,
 } from "../json_schema.ts";
 import type { Shape } from "../../../runtime/base/schema/json_shape.ts";
-import { UPLOAD_HEADER_FIELDS } from "../../../runtime/base/model/upload.ts";
+import { UPLOAD_HEADER_FIELDS } from "../../../runtime/server/upload.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {

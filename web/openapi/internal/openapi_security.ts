@@ -4,7 +4,7 @@
  * @module
  */
 
-import { TOKEN_COOKIE } from "../../../runtime/base/model/authorization.ts";
+import { TOKEN_COOKIE } from "../../../os/auth/cookie_name.ts";
 import type { GuardCredential, GuardDescription } from "../../../runtime/base/model/guard_description.ts";
 import type { Status } from "../../../runtime/base/model/status.ts";
 import type { Schema } from "../json_schema.ts";

@@ -5,7 +5,8 @@
  */
 
 import { byteCountOf } from "../../../runtime/base/model/http_response.ts";
-import { type ReceiveOptions, receiveUpload, type UploadSource } from "../../../runtime/base/model/upload.ts";
+import { type ReceiveOptions, receiveUpload } from "../../../runtime/server/upload.ts";
+import type { UploadSource } from "../../../runtime/transport/upload.ts";
 import { ChunkReader } from "../../../runtime/base/util/chunk_reader.ts";
 import { checkBodyUnread, type SharedBodyRequest } from "../body.ts";
 import { REST_ERROR_ID, unsupportedMediaError } from "../errors.ts";

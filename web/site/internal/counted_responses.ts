@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isServerFailure, type SiteStats } from "../../../runtime/base/model/site_stats.ts";
+import { isServerFailure, type SiteStats } from "../../../runtime/service/site_stats.ts";
 import type { ResponseOrPromise } from "../../rest/entry_checks.ts";
 import type { BareRequest } from "../../../runtime/base/http/host.ts";
 import type { SiteRequestContext } from "./last_handler.ts";

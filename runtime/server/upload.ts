@@ -1,48 +1,16 @@
 /**
- * Uploads: the field of an input that a method reads as a stream of bytes.
- *
- * Between muon's processes, such a call has a stream as its input. The first message is the input, with an
- * {@link UploadHeader} in place of the bytes. The further messages are the bytes themselves, which no codec touches.
+ * Receives the bytes of an upload within its limits, for a call and for a request to a site.
  *
  * @module
  */
 
-import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
-import type { Endpoint } from "./endpoint.ts";
-import { MuonError, type Status } from "./errors.ts";
-import { HTTP_BODY, UPLOAD_MAX_SIZE } from "./http_route.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../base/system/clock.ts";
+import { MuonError, type Status } from "../base/model/errors.ts";
+import type { Upload } from "../base/model/http_route.ts";
+import type { UploadHeader } from "../transport/upload.ts";
 
 /** The fields of an input that get the media type and the size of its upload. */
 export const UPLOAD_HEADER_FIELDS = ["contentType", "contentLength"] as const;
-
-/** The upload that a method takes. */
-export interface Upload {
-  /** The field of the input that gets the stream. */
-  readonly field: string;
-  /** The largest upload, in bytes. */
-  readonly maxSize: number;
-}
-
-/** What the sender declares about the bytes of an upload. */
-export interface UploadHeader {
-  /** The media type. @default {unknown} */
-  readonly type?: string | undefined;
-  /** The number of bytes. @default {unknown} */
-  readonly size?: number | undefined;
-}
-
-/** The bytes of an upload, in the shape of a `Blob`. */
-export interface UploadSource extends UploadHeader {
-  /** Returns the bytes. It is called at most once. */
-  stream(): ReadableStream<Uint8Array>;
-}
-
-/** Returns the upload that an endpoint's metadata declares, if there is one. */
-export function uploadOf(metadata: Endpoint["metadata"]): Upload | undefined {
-  const maxSize = Number(metadata?.[UPLOAD_MAX_SIZE]);
-  const field = metadata?.[HTTP_BODY];
-  return maxSize > 0 && field !== undefined ? { field, maxSize } : undefined;
-}
 
 /** Options of {@link receiveUpload}. */
 export interface ReceiveOptions extends Pick<Upload, "maxSize">, Pick<UploadHeader, "size"> {

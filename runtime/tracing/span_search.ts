@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Span, SpanSearch } from "./span.ts";
+import type { Span, SpanSearch } from "../base/model/span.ts";
 
 /** Whether a span meets the conditions of a search. The calls that tools make to `Debug.*` never do. */
 export function matchesSearch(

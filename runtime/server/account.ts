@@ -1,10 +1,10 @@
 /**
- * The conventions for a caller's token that guards, ports and the gateway share.
+ * The account that a guard has verified, and the names under which guards and gateways pass it on.
  *
  * @module
  */
 
-import { type Context, type ValueKey, valueKey } from "./context.ts";
+import { type Context, type ValueKey, valueKey } from "../base/model/context.ts";
 
 /** An account whose token was verified. */
 export interface VerifiedAccount {
@@ -33,30 +33,5 @@ export function issuerOf({ values, metadata }: Pick<Context, "values" | "metadat
   return account === undefined ? metadata.get(ACCOUNT_ISSUER) : account.issuer;
 }
 
-/**
- * The name of the cookie that holds a token. With the prefix `__Host-`, browsers do not let other subdomains set the
- * cookie.
- */
-export const TOKEN_COOKIE = "__Host-muon-token";
-
 /** A key in the metadata of an endpoint's record. Its value is `true` if the method accepts calls with an invalid token. */
 export const IGNORES_TOKEN = "ignoresToken";
-
-/**
- * Matches the authorization schemes that a browser sends automatically, for example to a proxy that has asked for a
- * password.
- */
-const BROWSER_SCHEME = /^(?:Basic|Digest|Negotiate|NTLM) /i;
-
-/** Whether the value of an `authorization` header is meant as a token. The token does not have to be valid. */
-export function hasToken(authorization: string | null | undefined): authorization is string {
-  return typeof authorization === "string" && !BROWSER_SCHEME.test(authorization);
-}
-
-/** Describes, for error messages, the values that {@link isTokenScheme} accepts. */
-export const SCHEME_RULE = "one word, such as Token, and not Basic, Digest, Negotiate or NTLM";
-
-/** Whether a word can be used as the scheme before a token in the `authorization` header, as `Bearer` is. */
-export function isTokenScheme(word: string): boolean {
-  return /^[\w.-]+$/.test(word) && hasToken(`${word} `);
-}

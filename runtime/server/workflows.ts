@@ -1,56 +1,12 @@
 /**
- * What the core and the tools know of workflows. `@Workflow` of `@muon/muon/os` declares them.
+ * What a node needs to describe, inspect and replay the workflows that it serves. `@Workflow` of `@muon/muon/os` declares them.
  *
  * @module
  */
 
-import type { Context } from "./context.ts";
-import type { ErrorDeclarations } from "./declared_errors.ts";
-import type { AnySchema } from "../schema/schema.ts";
-
-/** The key in an endpoint's metadata that holds the stored name of the workflow which the endpoint belongs to. */
-export const WORKFLOW = "muon_workflow";
-/** The key in the metadata of a workflow's endpoint that holds its operation, such as `start`. */
-export const WORKFLOW_OPERATION = "muon_operation";
-/** The bucket of all workflows. */
-export const WORKFLOW_BUCKET = "muon.flow";
-/** The key in an endpoint's metadata whose value is `true` if no gateway may expose the endpoint. */
-export const MESH_ONLY = "muon_mesh_only";
-
-/** An operation that callers can perform on a workflow run. */
-export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result" | "watch";
-
-/** A workflow as a contract declares it: the options of `@Workflow` that concern its callers. */
-export interface WorkflowContract {
-  /** Schema of the input. @default {none} */
-  readonly input?: AnySchema | undefined;
-  /** Schema of the result. @default {none} */
-  readonly output?: AnySchema | undefined;
-  /** The errors with which a run may fail. @default {none} */
-  readonly errors?: ErrorDeclarations | undefined;
-  /** The schema of each signal's data, by name. @default {none} */
-  readonly signals?: Readonly<Record<string, AnySchema>>;
-  /** Description for people and tools. @default {none} */
-  readonly description?: string;
-  /** The route that starts a run, or a route for each operation that should have one. @default {none} */
-  readonly http?: string | { readonly [K in WorkflowOperation]?: string };
-  /**
-   * The operations that a gateway may expose, in addition to `start` and the operations that have a route.
-   * @default {none}
-   */
-  readonly expose?: readonly WorkflowOperation[];
-}
-
-/** The names of the options of a {@link WorkflowContract}. */
-export const WORKFLOW_CONTRACT_OPTIONS: readonly (keyof WorkflowContract)[] = [
-  "input",
-  "output",
-  "errors",
-  "signals",
-  "description",
-  "http",
-  "expose",
-];
+import type { Context } from "../base/model/context.ts";
+import { type JobDefinition, storedNameOf } from "../base/model/job.ts";
+import type { AnySchema } from "../base/schema/schema.ts";
 
 /** The method of a workflow, bound to its service. */
 export type WorkflowMethod = (input: unknown, flow: never) => unknown;
@@ -75,23 +31,6 @@ export interface ExportedJournal {
     readonly time: number;
     readonly value?: string | undefined;
   }[];
-}
-
-/**
- * A workflow in the response of `Debug.Describe`. Its schemas describe the values that a journal stores, which are the
- * outputs of the workflow's schemas.
- */
-export interface WorkflowDescription {
-  /** The stored name of the workflow. */
-  readonly name: string;
-  /** The version that new runs get. */
-  readonly version: number;
-  /** JSON Schema of a stored input; `null`: the workflow has no schema. */
-  readonly input: Record<string, unknown> | null;
-  /** JSON Schema of a stored output. @default {the workflow has no schema} */
-  readonly output?: Record<string, unknown>;
-  /** JSON Schemas of the stored data of the workflow's signals, by signal name. */
-  readonly signals: Readonly<Record<string, Record<string, unknown>>>;
 }
 
 /** The workflow runs in the store that are not making progress. */
@@ -121,7 +60,7 @@ export interface WorkflowInspector {
  */
 export const REREAD = "reread";
 
-/** The part of a job's definition that is present if its method is a workflow. */
+/** What the job of a workflow has beyond other jobs. */
 export interface WorkflowDefinition {
   /** The version that new runs get. */
   readonly version: number;
@@ -141,4 +80,28 @@ export interface WorkflowDefinition {
     journal: ExportedJournal,
     how: { readonly method: WorkflowMethod; readonly nextTurn: () => Promise<void> },
   ): Promise<readonly string[]>;
+}
+
+/** A job whose method is a workflow. */
+export interface WorkflowJob extends JobDefinition {
+  /** Describes the workflow. */
+  readonly workflow: WorkflowDefinition;
+}
+
+/** Whether the method of a job is a workflow. */
+export function isWorkflow(job: JobDefinition): job is WorkflowJob {
+  return "workflow" in job;
+}
+
+/** Returns the jobs that are workflows. */
+export function workflowsIn(jobs: readonly JobDefinition[] = []): readonly WorkflowJob[] {
+  return jobs.filter(isWorkflow);
+}
+
+/** Returns the workflow whose stored name or method name is `name`. Within a service, no name refers to two jobs. */
+export function findWorkflow(
+  jobs: readonly JobDefinition[] | undefined,
+  name: unknown,
+): WorkflowJob | undefined {
+  return workflowsIn(jobs).find((job) => job.member === name || storedNameOf(job) === name);
 }

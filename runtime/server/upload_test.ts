@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { machineClock } from "../../../adapters/machine/clock.ts";
-import { HTTP_BODY, UPLOAD_MAX_SIZE } from "./http_route.ts";
-import { receiveUpload, uploadOf } from "./upload.ts";
+import { machineClock } from "../../adapters/machine/clock.ts";
+import { HTTP_BODY, UPLOAD_MAX_SIZE, uploadOf } from "../base/model/http_route.ts";
+import { receiveUpload } from "./upload.ts";
 
 const OPTIONS = { maxSize: 5, clock: machineClock, bodyTimeout: Infinity, id: "test", onFailure() {} };
 

@@ -13,9 +13,6 @@
 export const TYPED_SOCKET = "muon.typed";
 /** The prefix of the subprotocol that carries `SERVICE/METHOD`, percent-encoded. */
 export const METHOD_PREFIX = "muon.method.";
-/** The prefix of the subprotocol that carries the bearer token, percent-encoded. */
-export const TOKEN_PREFIX = "muon.token.";
-
 /** A control message of the server, as opposed to an output. */
 export interface SocketNotice {
   /** The error that ends the call. This is the last message. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { RecentCounts, type RecentTotals } from "./recent_counts.ts";
+import { RecentCounts, type RecentTotals } from "../base/model/recent_counts.ts";
 
 /**
  * The counts of the responses that a site has produced without a method. They are not listed by route, because any

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Logger } from "../log/log.ts";
+import type { Logger } from "../base/log/log.ts";
 import { isTokenScheme, SCHEME_RULE } from "./authorization.ts";
-import type { Resource } from "./context.ts";
+import type { Resource } from "../base/model/context.ts";
 
 /** The scheme that muon's clients and its cookie send. */
 export const BEARER = "Bearer";
