@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { testHost } from "./conformance/host.ts";
+import { testHost } from "../tests/support/conformance/host.ts";
 import { utf8 } from "../runtime/base/util/bytes.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { VirtualNetwork } from "./virtual_network.ts";

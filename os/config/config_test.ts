@@ -6,7 +6,7 @@ import { type Context, createService, Method, Service, SILENT } from "../../mod.
 import { system } from "../../preset.ts";
 import { message } from "../../interop/protobuf/mod.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
-import { testConfig } from "../../testing/conformance/config.ts";
+import { testConfig } from "../../tests/support/conformance/config.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { FieldsSchema } from "../../tests/fixtures/proto/fields_pb.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Registry, ServiceOptions } from "../../mod.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { createMuonRegistry } from "../../runtime/registry/muon/muon.ts";
-import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../tests/support/conformance/part.ts";
 import { greeter, testRegistry } from "../../testing/conformance/registry.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { registryPair } from "../../tests/support/registry_pair.ts";

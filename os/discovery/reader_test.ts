@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { fetchOf } from "../../runtime/base/http/fetch.ts";
-import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
+import { collectStream, eventually, testServiceOf } from "../../tests/support/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { auth } from "../mod.ts";

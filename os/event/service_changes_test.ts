@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
-import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
+import { collectStream, eventually, testServiceOf } from "../../tests/support/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { definePlugin } from "../../plugin.ts";
-import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../tests/support/conformance/part.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { router } from "../mod.ts";

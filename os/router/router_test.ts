@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { byVersion, type Interceptor, type Mesh, type MuonError } from "../../mod.ts";
-import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../tests/support/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { limit, routed, router } from "../mod.ts";
 import { serveOs } from "../services.ts";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
-import { testServiceOf } from "../../testing/conformance/part.ts";
+import { testServiceOf } from "../../tests/support/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { callAsOwner } from "./owner_call.ts";
 

@@ -11,7 +11,7 @@ import { setTimeout } from "node:timers/promises";
 import { connect, createService, jsonLogger, type MeshOptions, type Resource, system } from "../../mod.ts";
 import { type OsPart, serveOs } from "../../os/services.ts";
 import { seeded } from "../../runtime/base/system/random.ts";
-import type { PartHarness } from "../../testing/conformance/part.ts";
+import type { PartHarness } from "./conformance/part.ts";
 import { runningClock } from "./running_clock.ts";
 import { VirtualCluster } from "./worlds/virtual_cluster.ts";
 

@@ -13,7 +13,7 @@ import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin
 import { createMemoryBroker } from "../../../runtime/broker/memory/memory.ts";
 import { EDGE_NODE } from "../../../runtime/base/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
-import { registerDeadNode, testServiceOf } from "../../../testing/conformance/part.ts";
+import { registerDeadNode, testServiceOf } from "../conformance/part.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import type { ChatAdapterContext } from "../../../toolkit/bot/chat_adapter.ts";
 import { OUTPUT_CONTENT_TYPE } from "../../../toolkit/cli/proxy.ts";

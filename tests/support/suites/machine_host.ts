@@ -16,7 +16,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { BareHeaders, Protocol } from "../../../runtime/base/http/host.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../fixtures/tls.ts";
-import { Acceptor, Ear, type HostSubject, testHost } from "../../../testing/conformance/host.ts";
+import { Acceptor, Ear, type HostSubject, testHost } from "../conformance/host.ts";
 import { ifApplicable, notApplicable } from "../../../testing/conformance/not_applicable.ts";
 
 const SERVER = { cert: SERVER_CERT, key: SERVER_KEY };

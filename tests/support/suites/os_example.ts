@@ -8,7 +8,7 @@ import { z } from "zod";
 import { connect, SILENT } from "../../../mod.ts";
 import { auth, config, configChanged, configStore } from "../../../os/mod.ts";
 import { inMemory } from "../../../testing.ts";
-import { testConfig } from "../../../testing/conformance/config.ts";
+import { testConfig } from "../conformance/config.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { currentRuntime } from "../../../tools/runtimes.ts";

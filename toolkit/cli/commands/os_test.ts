@@ -6,7 +6,7 @@ import type { Resource } from "../../../mod.ts";
 import { kv, router } from "../../../os/mod.ts";
 import { OS_PARTS } from "../../../os/services.ts";
 import { VirtualFiles } from "../../../testing.ts";
-import { eventually, testServiceOf } from "../../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../../tests/support/conformance/part.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
 
 const orders = kv("orders", z.number());

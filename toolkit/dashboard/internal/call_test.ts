@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { Method, Service } from "../../../mod.ts";
 import { readCommandLine } from "../../process/command_line.ts";
-import { testServiceOf } from "../../../testing/conformance/part.ts";
+import { testServiceOf } from "../../../tests/support/conformance/part.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
 import { streamTestCall } from "./call.ts";
 

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Context, Service, ServiceDefinition, ServiceOptions } from "../../mod.ts";
+import type { Context, Service, ServiceDefinition, ServiceOptions } from "../../../mod.ts";
 
 /** The implementation under test, and a system of services for it to work on. Disposing the harness stops everything. */
 export interface PartHarness<T> extends AsyncDisposable {

@@ -5,10 +5,8 @@
  */
 
 import assert from "node:assert/strict";
-import type { EventHistory, EventQuery } from "../../os/mod.ts";
+import type { EventHistory, EventQuery } from "../../../os/mod.ts";
 import { collectStream, eventually, inTrace, type PartSuite, testDefinerOf } from "./part.ts";
-
-export type { PartHarness, PartSuite } from "./part.ts";
 
 /** Defines the conformance tests for an event history. The broker of the harness must store events. */
 export function testEventHistory(suite: PartSuite<EventHistory>): void {
@@ -176,4 +174,4 @@ export type {
   EventSetFilter,
   EventSetQuery,
   NewEvent,
-} from "../../os/event/event.ts";
+} from "../../../os/event/event.ts";

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { Monitor, ServiceHealth } from "../../os/mod.ts";
+import type { Monitor, ServiceHealth } from "../../../os/mod.ts";
 import {
   collectStream,
   eventually,
@@ -14,8 +14,6 @@ import {
   testDefinerOf,
   testServiceOf,
 } from "./part.ts";
-
-export type { PartHarness, PartSuite } from "./part.ts";
 
 const shopDefinition = testServiceOf("shop", (shouldFail: boolean) => assert.ok(!shouldFail));
 const statesOf = (

@@ -5,8 +5,8 @@
  */
 
 import assert from "node:assert/strict";
-import { MuonError } from "../../mod.ts";
-import type { Traces } from "../../os/mod.ts";
+import { MuonError } from "../../../mod.ts";
+import type { Traces } from "../../../os/mod.ts";
 import {
   eventually,
   inTrace,
@@ -15,8 +15,6 @@ import {
   testDefinerOf,
   testServiceOf,
 } from "./part.ts";
-
-export type { PartHarness, PartSuite } from "./part.ts";
 
 /**
  * Defines the conformance tests for a trace reader. The services of the harness must not sample any traces on their
@@ -104,4 +102,4 @@ export function testTraces(suite: PartSuite<Traces>): void {
 }
 
 // Re-export these types, so that a user's declaration files can name them in inferred types.
-export type { TraceQuery } from "../../os/trace/trace.ts";
+export type { TraceQuery } from "../../../os/trace/trace.ts";

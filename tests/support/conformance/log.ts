@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { LogBatch, LogQuery, Logs } from "../../os/mod.ts";
+import type { LogBatch, LogQuery, Logs } from "../../../os/mod.ts";
 import {
   collectStream,
   eventually,
@@ -15,8 +15,6 @@ import {
   testDefinerOf,
   testServiceOf,
 } from "./part.ts";
-
-export type { PartHarness, PartSuite } from "./part.ts";
 
 const loggingService = (name: string) =>
   testServiceOf(name, (messages: readonly string[], ctx) => {
@@ -87,5 +85,5 @@ export function testLogs(suite: PartSuite<Logs>): void {
 }
 
 // Re-export these types, so that a user's declaration files can name them in inferred types.
-export type { LogQuery } from "../../os/log/log.ts";
-export type { RecordedLine } from "../../runtime/base/model/span.ts";
+export type { LogQuery } from "../../../os/log/log.ts";
+export type { RecordedLine } from "../../../runtime/base/model/span.ts";

@@ -6,9 +6,9 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { Host, HostOptions, MessageSocket, Peer, Protocol } from "../../runtime/base/http/host.ts";
-import type { DialWebSocketOptions } from "../../runtime/base/system/platform.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Host, HostOptions, MessageSocket, Peer, Protocol } from "../../../runtime/base/http/host.ts";
+import type { DialWebSocketOptions } from "../../../runtime/base/system/platform.ts";
 
 /** The host under test. */
 export interface HostSubject {

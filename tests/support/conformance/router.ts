@@ -5,11 +5,9 @@
  */
 
 import assert from "node:assert/strict";
-import { byVersion, type CallOptions } from "../../mod.ts";
-import { routed, type Router } from "../../os/mod.ts";
+import { byVersion, type CallOptions } from "../../../mod.ts";
+import { routed, type Router } from "../../../os/mod.ts";
 import { eventually, type PartHarness, type PartSuite, testDefinerOf, testServiceOf } from "./part.ts";
-
-export type { PartHarness, PartSuite } from "./part.ts";
 
 const service = "shop";
 const canaryRoute = { service, id: "canary", version: "^2", share: 0.1 };
@@ -124,4 +122,4 @@ export function testRouter(suite: PartSuite<Router>): void {
 }
 
 // Re-export these types, so that a user's declaration files can name them in inferred types.
-export type { NewRoute, Route, RouteKey, SelectRequest } from "../../os/router/router.ts";
+export type { NewRoute, Route, RouteKey, SelectRequest } from "../../../os/router/router.ts";

@@ -1,17 +1,17 @@
 /**
- * The conformance suite for configuration stores. Run it against your own store.
+ * The conformance suite for configuration stores.
  *
  * @module
  */
 
-import { createTestDefiner } from "./store_user.ts";
+import { createTestDefiner } from "../../../testing/conformance/store_user.ts";
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe } from "node:test";
-import { type Config, config } from "../../os/config/config.ts";
-import type { ConfigStore } from "../../os/config/store.ts";
-import type { Caller } from "../../runtime/base/model/context.ts";
-import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { type Config, config } from "../../../os/config/config.ts";
+import type { ConfigStore } from "../../../os/config/store.ts";
+import type { Caller } from "../../../runtime/base/model/context.ts";
+import type { StandardSchemaV1 } from "../../../runtime/base/schema/schema.ts";
 
 /** Two processes that share a store. */
 export interface ConfigHarness extends AsyncDisposable {
@@ -149,5 +149,5 @@ export type {
   ConfigChange,
   ConfigStore,
   StoredConfig,
-} from "../../os/config/store.ts";
-export type { Tree } from "../../os/config/tree.ts";
+} from "../../../os/config/store.ts";
+export type { Tree } from "../../../os/config/tree.ts";
