@@ -70,7 +70,7 @@ test("importing the OS loads only the decorator and the client of workflows, and
   assert.deepEqual(
     loaded.filter((file) => file.startsWith("os/workflow/")).map((file) => posix.basename(file, ".ts"))
       .sort(),
-    ["client", "contract", "endpoints", "flow", "options", "progress", "schemas", "workflow"],
+    ["client", "contract", "endpoints", "flow", "names", "options", "progress", "schemas", "workflow"],
   );
 });
 
