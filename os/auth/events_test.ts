@@ -235,6 +235,21 @@ test("an event of the gateway has the caller's account and a webhook's signature
   assert.deepEqual(header["muon-account"].values, ["ada"]);
 });
 
+test("a caller of publish cannot pass an account", async () => {
+  await using world = new AuthWorld();
+  const { mesh, next } = await start(world);
+  const claim = { account: FORGED, isRelayed: true };
+  await assert.rejects(mesh.publish(placed, {}, claim), /Unknown option "account"/);
+  const attempts = [
+    () => mesh.publish(placed, {}, Object.create(claim)),
+    () => mesh.publish(placed, {}, {}, claim),
+  ];
+  for (const attempt of attempts) {
+    const { result, header } = await next(attempt());
+    assert.deepEqual([result, header[ACCOUNT]], ["unauthenticated", undefined]);
+  }
+});
+
 test("the history does not show the credentials of stored events", async () => {
   const metadata = Metadata.from({ authorization: "Bearer a", cookie: "a=b", "x-tenant": "acme" });
   const history = new BrokerHistory({ read: () => [{ id: "1", time: 1, metadata }] });

@@ -32,7 +32,7 @@ import { isPromise } from "../../runtime/base/util/async.ts";
 import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import type { PreparedEvent } from "../outbox/prepare_event.ts";
+import type { CheckedEvent } from "../outbox/check_event.ts";
 import { type CapturedEvent, topicOf } from "../outbox/waiting_event.ts";
 import {
   type Bucket,
@@ -242,7 +242,7 @@ export class BucketCore implements Bucket<unknown> {
       const pendingWrite = start(
         { ttl, keepTtl, revision, lease, publish: capturedEvent } as CapturedWriteOptions,
       );
-      capturedEvent.passed.keep();
+      capturedEvent.prepared.keep();
       return pendingWrite;
     } catch (error) {
       return Promise.reject(error);
@@ -256,7 +256,7 @@ export class BucketCore implements Bucket<unknown> {
   ): Promise<unknown> {
     const pendingPreparation = this.prepareWrite();
     if (pendingPreparation !== undefined) await pendingPreparation;
-    const event = taken.publish?.passed;
+    const event = taken.publish?.prepared;
     const storeKey = this.#storeKeyOf(key);
     return await (this.#draft ?? this.#options.store.keyMutexes).run(
       storeKey,
@@ -515,10 +515,10 @@ export class BucketCore implements Bucket<unknown> {
   #commitStep(step: KvStep, options: CapturedWriteOptions): Promise<number> {
     const { publish } = options;
     if (publish === undefined) return this.#sendStep(step, options);
-    const prepared = this.#options.store.prepare(publish, this.#call as Parent | undefined);
-    const send = (event: PreparedEvent): Promise<number> =>
+    const checked = this.#options.store.checkEvent(publish, this.#call as Parent | undefined);
+    const send = (event: CheckedEvent): Promise<number> =>
       this.#sendStep(step, { ...options, publish: event });
-    return isPromise(prepared) ? prepared.then(send) : send(prepared);
+    return isPromise(checked) ? checked.then(send) : send(checked);
   }
 
   #sendStep(step: KvStep, { lease, publish }: CapturedWriteOptions): Promise<number> {

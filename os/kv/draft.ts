@@ -110,7 +110,7 @@ export class Draft {
   /** Records a write for the commit. */
   async write(write: BucketWrite): Promise<number> {
     const { step, step: { key } } = write;
-    write.publish?.passed.keep();
+    write.publish?.prepared.keep();
     if (step.revision !== undefined && !this.#readRevisions.has(key)) await this.read(key);
     const earlierWrite = this.#writtenByKey.get(key);
     const currentRevision = earlierWrite?.revision ?? this.#readRevisions.get(key);

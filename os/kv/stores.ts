@@ -37,7 +37,7 @@ import { IsolateCopies } from "./internal/isolate_copies.ts";
 import { OPERATION_TIMEOUT, TimedOperation, type TimeoutState } from "./internal/timed_operation.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
-import type { PreparedEvent } from "../outbox/prepare_event.ts";
+import type { CheckedEvent } from "../outbox/check_event.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { KeyMutexes } from "./key_mutexes.ts";
 import { OpenLoops } from "./open_loops.ts";
@@ -178,8 +178,8 @@ export class Store {
   }
 
   /** Runs the interceptors for a captured event, and checks it. The result is `undefined` if they have dropped it. */
-  prepare(event: CapturedEvent, parent: Parent | undefined): PreparedEvent | Promise<PreparedEvent> {
-    return this.#outbox.prepareEvent(event, parent);
+  checkEvent(event: CapturedEvent, parent: Parent | undefined): CheckedEvent | Promise<CheckedEvent> {
+    return this.#outbox.checkEvent(event, parent);
   }
 
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */

@@ -44,7 +44,7 @@ import type {
 } from "./orm/layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./internal/open_outbox.ts";
 import { hasMethods, underlyingClientOf, untrackedOrmOf } from "./orm/layers.ts";
-import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
+import { type CheckedEvent, checkEvent } from "./check_event.ts";
 import { Relays } from "./relay/relays.ts";
 import { ClientTrial } from "./sql/client_trial.ts";
 import { laneIdOf } from "./sql/rows.ts";
@@ -377,14 +377,14 @@ class DatabaseOutboxImpl {
           "in the uses of the service",
       );
     }
-    const preparations = capturedEvents.map((event) => {
-      const preparation = prepareEvent(event, { context, parent: this.#serverCall, isSynchronous });
-      // Prevent an unhandled rejection: nothing awaits the preparation if this method throws first.
-      if (isPromise(preparation)) preparation.catch(() => {});
-      return preparation;
+    const checks = capturedEvents.map((event) => {
+      const check = checkEvent(event, { context, parent: this.#serverCall, isSynchronous });
+      // Prevent an unhandled rejection: nothing awaits the check if this method throws first.
+      if (isPromise(check)) check.catch(() => {});
+      return check;
     });
-    return this.#writeAfter(preparations, (preparedEvents) => {
-      const encodedOrDropped = preparedEvents.map((event) => event && this.#encodeEvent(event));
+    return this.#writeAfter(checks, (checkedEvents) => {
+      const encodedOrDropped = checkedEvents.map((event) => event && this.#encodeEvent(event));
       const ids = encodedOrDropped.map((event, at) =>
         event?.id ?? capturedEvents[at]!.options.id ?? uuid(context.system.entropy)
       );
@@ -452,17 +452,17 @@ class DatabaseOutboxImpl {
   }
 
   /**
-   * Runs a write after its events have been prepared. Writes that have nothing to wait for start in the order of their
+   * Runs a write after its events have been checked. Writes that have nothing to wait for start in the order of their
    * calls.
    */
   #writeAfter<T>(
-    preparations: readonly (PreparedEvent | Promise<PreparedEvent>)[],
-    change: (events: readonly PreparedEvent[]) => T | Promise<T>,
+    checks: readonly (CheckedEvent | Promise<CheckedEvent>)[],
+    change: (events: readonly CheckedEvent[]) => T | Promise<T>,
   ): T | Promise<T> {
-    // For SQLite, no preparation is a promise.
+    // For SQLite, no check is a promise.
     return this.store.isSynchronous === true
-      ? change(preparations as readonly PreparedEvent[])
-      : Promise.all(preparations).then(change);
+      ? change(checks as readonly CheckedEvent[])
+      : Promise.all(checks).then(change);
   }
 
   /** Returns the rows that delete these timers in the broker, where `publish` may have set them. */
@@ -477,7 +477,7 @@ class DatabaseOutboxImpl {
   #encodeEvent(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#serverCall };
     const waitingEvent = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
-    processOf(encodeOptions.context).countWritten?.(
+    processOf(encodeOptions.context).publisher?.countWritten(
       waitingEvent.topic,
       encodeOptions.parent?.invocation?.service,
     );

@@ -17,7 +17,7 @@ import { captureContext, type RunInContext } from "../../runtime/base/system/asy
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { Closing } from "../../runtime/base/util/closing.ts";
-import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
+import { type CheckedEvent, checkEvent } from "./check_event.ts";
 import { Relay } from "./relay/relay.ts";
 import {
   type CapturedEvent,
@@ -114,9 +114,9 @@ export class StoreOutbox implements AsyncDisposable {
     });
   }
 
-  /** Runs the interceptors for a captured event, and checks it. See {@link prepareEvent}. */
-  prepareEvent(event: CapturedEvent, parent: Parent | undefined): PreparedEvent | Promise<PreparedEvent> {
-    return prepareEvent(event, { context: this.#context, parent });
+  /** Runs the interceptors for a captured event, and checks it. See {@link checkEvent}. */
+  checkEvent(event: CapturedEvent, parent: Parent | undefined): CheckedEvent | Promise<CheckedEvent> {
+    return checkEvent(event, { context: this.#context, parent });
   }
 
   /**
@@ -124,7 +124,7 @@ export class StoreOutbox implements AsyncDisposable {
    * succeeded.
    */
   step(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
-    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.captureEvent(event), {
+    const waitingEvent = encodeWaitingEvent("prepared" in event ? event : this.captureEvent(event), {
       context: this.#context,
       parent,
     });
@@ -157,7 +157,7 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
-    processOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
+    processOf(this.#context).publisher?.countWritten(...this.#uncountedEvents.get(value!)!);
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;

@@ -6,18 +6,23 @@
 
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/rules.ts";
-import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
+import { brokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/base/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/base/model/context.ts";
 import { checkSingleTopic } from "../../runtime/base/model/definition.ts";
 import { isSystemTopic, noBrokerError } from "../../runtime/broker/no_broker.ts";
 import { checkEventId, dueTime, NO_BROKER } from "../../runtime/base/model/event.ts";
-import { FENCE, Metadata } from "../../runtime/base/model/metadata.ts";
+import { Metadata } from "../../runtime/base/model/metadata.ts";
 import { takeOptions } from "../../runtime/base/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { checkGuarantees, PassedEvent, recordFormOf } from "../../runtime/events/preparation.ts";
+import {
+  checkGuarantees,
+  initialMetadataOf,
+  type PreparedEvent,
+  prepareEvent,
+} from "../../runtime/events/preparation.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -107,7 +112,7 @@ export function event<S extends StandardSchemaV1>(
 /** An event that has been captured from the caller of a write, with a copy of its options. */
 export interface CapturedEvent extends Omit<EventToPublish, "event"> {
   /** The event's value. Call its method `keep` before any `await`, so that the caller's later changes do not affect it. */
-  readonly passed: PassedEvent;
+  readonly prepared: PreparedEvent;
   /** The record settings that the outbox stores with the event. */
   readonly form: StoredRecordFormat;
   /** The id that the interceptors have seen. @default {the option `id`, or a new id} */
@@ -116,12 +121,12 @@ export interface CapturedEvent extends Omit<EventToPublish, "event"> {
   readonly metadata?: Metadata;
   /** That metadata after its credentials were replaced. @default {that is done when the event is encoded} */
   readonly sealed?: Sealed;
-  /** The result of `prepareEvent`, which a write that is repeated uses again. */
-  preparation?: { readonly result: CapturedEvent | undefined | Promise<CapturedEvent | undefined> };
+  /** The result of `checkEvent`, which a write that is repeated uses again. */
+  checked?: { readonly result: CapturedEvent | undefined | Promise<CapturedEvent | undefined> };
 }
 
 /**
- * Captures an event and copies its options. Most mistakes in them are detected only later, by {@link encodeWaitingEvent}.
+ * Prepares an event, and copies its options. Most mistakes in them are detected only later, by {@link encodeWaitingEvent}.
  *
  * @throws {TypeError} If `headers`, `raw` or `tombstone` is invalid.
  */
@@ -132,14 +137,9 @@ export function captureEvent(
     readonly context: Partial<ResourceContext>;
   },
 ): CapturedEvent {
-  const recordFormat = recordFormOf(event, options ?? {});
-  const isExternal = externalBrokerOf(processOf(context).broker, topic?.name) !== undefined;
-  const passedEvent = new PassedEvent(event, {
-    topic,
-    codecs,
-    form: recordFormat,
-    isExternal,
-  });
+  const { broker } = processOf(context);
+  const prepared = prepareEvent(event, { topic, options: options ?? {}, codecs, broker });
+  const { form, isExternal } = prepared.settings;
   const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
     options,
   );
@@ -147,18 +147,7 @@ export function captureEvent(
     optionsCopy.metadata = takeOptions(optionsCopy.metadata);
   }
   if (optionsCopy !== options && optionsCopy.at instanceof Date) optionsCopy.at = new Date(optionsCopy.at);
-  return {
-    topic,
-    passed: passedEvent,
-    options: optionsCopy,
-    form: { ...recordFormat, ...isExternal && { external: true } },
-  };
-}
-
-/** Returns the metadata of an event before the interceptors: what its call forwards, and its own. */
-export function initialMetadataOf({ metadata }: OutboxPublishOptions, parent: Parent | undefined): Metadata {
-  const ownMetadata = Metadata.from(metadata);
-  return parent === undefined ? ownMetadata : parent.forwarded.without(FENCE).with(ownMetadata);
+  return { topic, prepared, options: optionsCopy, form: { ...form, ...isExternal && { external: true } } };
 }
 
 /** A schema that accepts any value, for a topic that is known only by its name. */
@@ -181,7 +170,7 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaitingEvent(
-  { topic, passed, options, form, id: interceptedId, metadata: intercepted, sealed }: CapturedEvent,
+  { topic, prepared, options, form, id: interceptedId, metadata: intercepted, sealed }: CapturedEvent,
   writer: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
@@ -209,7 +198,7 @@ export function encodeWaitingEvent(
     : hasCredentials(mergedMetadata)
     ? sealed ?? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
     : { metadata: mergedMetadata, account: inheritedAccount(writer.parent?.invocation) };
-  const { header, body } = passed.encoded();
+  const { header, body } = prepared.encoded();
   const waitingEvent: WaitingEvent = {
     id,
     topic: topic.name,

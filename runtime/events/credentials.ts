@@ -5,7 +5,6 @@
  * @module
  */
 
-import type { InSequence } from "../broker/broker.ts";
 import { withoutHeaders } from "../broker/rules.ts";
 import { ACCOUNT, type VerifiedAccount } from "../server/account.ts";
 import { hasToken } from "../config/authorization.ts";
@@ -40,39 +39,10 @@ export const CARRIED_ACCOUNT: ValueKey<{ readonly account: string; readonly forw
     undefined,
   );
 
-/**
- * The key of an internal option of `publish`, whose value is a {@link Vouched}. It is a symbol, so that options that come
- * from JSON cannot claim an account.
- */
-export const VOUCHED: unique symbol = Symbol("vouched");
-
-/**
- * Properties of an event that trusted code of muon, such as an outbox, has already determined before it calls
- * `publish`.
- */
-export interface Vouched {
-  /** The value of the event's {@link ACCOUNT_HEADER}. */
-  readonly account: string | undefined;
-  /** Whether the event keeps its credentials, because an outbox has stored the event with them. @default {false} */
-  readonly keep?: boolean;
-  /**
-   * The occurrence id with which an outbox has stored the event. It distinguishes timers that have the same event id.
-   * @default {only a delayed event gets an occurrence id}
-   */
-  readonly occurrence?: string | undefined;
-  /** Whether the event comes from an outbox, so that any process may have written it. @default {false} */
-  readonly relayed?: boolean;
-  /** Whether the interceptors have run when the event was written, and so do not run again. @default {false} */
-  readonly intercepted?: boolean;
-  /**
-   * The sequence of events that an outbox publishes together, and in which this event must keep its order.
-   * @default {the event is published alone}
-   */
-  readonly inSequence?: InSequence;
-}
-
 /** The metadata of an event after its credentials were processed, and the {@link ACCOUNT_HEADER} that replaces them. */
-export interface Sealed extends Pick<Vouched, "account"> {
+export interface Sealed {
+  /** The value of the {@link ACCOUNT_HEADER}. */
+  readonly account: string | undefined;
   /** The metadata to send. */
   readonly metadata: Metadata;
 }

@@ -24,5 +24,5 @@ export {
   withDurableDefault,
   withoutPostponing,
 } from "./internal/queue_handlers.ts";
-export { Publisher } from "./internal/publisher.ts";
+export { type Provenance, Publisher } from "./internal/publisher.ts";
 export { readEvents } from "./internal/stored_events.ts";

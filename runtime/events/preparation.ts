@@ -11,5 +11,5 @@ export {
   interceptStoredEvent,
 } from "./internal/event_interceptors.ts";
 export { checkGuarantees } from "./internal/guarantees.ts";
-export { PassedEvent } from "./internal/passed_event.ts";
-export { type RecordForm, recordFormOf } from "./internal/record_options.ts";
+export { initialMetadataOf, type PreparedEvent, prepareEvent } from "./internal/prepared_event.ts";
+export type { RecordForm } from "./internal/record_options.ts";

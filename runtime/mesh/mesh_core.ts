@@ -165,7 +165,7 @@ export class MeshCore implements Mesh, Outgoing {
         services,
         tls: options.tls,
         callInterceptors: options.callInterceptors ?? [],
-        countWritten: (topic, writer) => this.#publisher.countOutbox(topic, "written", writer),
+        publisher: this.#publisher,
       },
       caller: this.#plainCaller(),
       brokerName: components.brokerName ?? (() => broker.name),

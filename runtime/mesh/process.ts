@@ -8,6 +8,7 @@ import type { ServiceDefinition } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import type { Interceptor } from "../base/model/interceptor.ts";
 import type { AnyResource, Resource, ResourceContext } from "../base/model/resource.ts";
+import type { Publisher } from "../events/events.ts";
 import type { RouteProcess } from "../service/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import type { DialTlsOptions } from "../base/system/platform.ts";
@@ -27,11 +28,8 @@ export type Process =
     readonly callInterceptors: readonly Interceptor[];
     /** The services that the mesh belongs to. A mesh from `connect` has no services. */
     readonly services?: readonly ServiceDefinition[] | undefined;
-    /**
-     * Counts an event that this process writes to an outbox, for the metrics. `writer` is the service whose handler
-     * writes the event.
-     */
-    readonly countWritten: (topic: string, writer: string | undefined) => void;
+    /** Sends the events of outboxes and of verified callers, and counts all events. */
+    readonly publisher: Publisher;
     /** Whether the resources are currently being checked for the start of a service, and not for `/readyz`. */
     readonly isStarting?: () => boolean;
     /** Whether a service or the process lists a resource in `uses`. */

@@ -48,7 +48,7 @@ import { checkedSocket } from "../../web/access/checked_socket.ts";
 import { createForwarder } from "../../web/gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
 import { createExposedMethod, type ExposedMethod } from "../../web/routing/routes.ts";
-import { checkAuditTopic, encodeEventAccount, publishOptionsFor } from "../../web/access/publishing.ts";
+import { checkAuditTopic, encodeEventAccount, publishAs } from "../../web/access/publishing.ts";
 import { serveCommand } from "./internal/commands.ts";
 import {
   publishRaw,
@@ -389,8 +389,12 @@ export class SidecarServer {
     try {
       const event = JSON_CODEC.decode(body!) ?? {};
       const { service } = this.#options;
-      const options = await publishOptionsFor(service, metadata, publisher?.account);
-      const { id, accepted } = await service.publish(topic, event, { ...options, signal });
+      const { id, accepted } = await publishAs(service, publisher?.account, {
+        topic,
+        event,
+        metadata,
+        signal,
+      });
       call.reply(JSON_CODEC.encode({ id, accepted }));
     } catch (error) {
       call.fail(errorForClient(error));

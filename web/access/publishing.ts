@@ -4,9 +4,11 @@
  * @module
  */
 
-import { type Mesh, MuonError } from "../../mod.ts";
+import { type Mesh, MuonError, type PublishOptions, type Receipt, type Resource } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
-import { encodeAccount, eventCredentials, isCredential, VOUCHED } from "../../runtime/events/credentials.ts";
+import { encodeAccount, eventCredentials, withoutCredentials } from "../../runtime/events/credentials.ts";
+import type { Publisher } from "../../runtime/events/events.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import type { Account } from "./authorize.ts";
 import { enablePublisherVerification } from "./tokens.ts";
 
@@ -36,21 +38,39 @@ export function encodeEventAccount(account: Account | undefined): string | undef
 }
 
 /**
- * Returns the options of `publish` for an event with this metadata.
+ * Returns the metadata to publish for a caller.
  *
  * @param account The result of {@link encodeEventAccount}. Without it, the provider of `--auth` verifies a token in the metadata.
  */
-export async function publishOptionsFor(
+export async function metadataToPublish(
   mesh: Pick<Mesh, "use">,
   metadata: Metadata,
   account: string | undefined,
-): Promise<{ readonly metadata: Metadata }> {
+): Promise<Metadata> {
   if (account === undefined) {
     if (metadata.has("authorization")) await enablePublisherVerification(mesh);
-    return { metadata };
+    return metadata;
   }
-  const { keep } = mesh.use(eventCredentials);
-  const forwardedMetadata = Metadata.from([...metadata].filter(([name]) => keep || !isCredential(name)));
-  const options = { metadata: forwardedMetadata, [VOUCHED]: { account, keep } };
-  return options;
+  return mesh.use(eventCredentials).keep ? metadata : withoutCredentials(metadata);
+}
+
+const PUBLISHER: Resource<Publisher> = {
+  name: "publisher",
+  open: (context) => processOf(context).publisher!,
+};
+
+/** Publishes an event for a caller, with the metadata of {@link metadataToPublish}. */
+export async function publishAs(
+  mesh: Pick<Mesh, "publish" | "use">,
+  account: string | undefined,
+  { topic, event, ...given }: { readonly topic: string; readonly event: unknown } & PublishOptions,
+): Promise<Receipt> {
+  const options = {
+    ...given,
+    metadata: await metadataToPublish(mesh, Metadata.from(given.metadata), account),
+  };
+  if (account === undefined) return await mesh.publish(topic, event, options);
+  const publisher = mesh.use(PUBLISHER);
+  const keepsCredentials = mesh.use(eventCredentials).keep;
+  return await publisher.send(publisher.prepare(topic, event, options), { account, keepsCredentials });
 }

@@ -10,17 +10,17 @@ import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
 import { type Mesh, MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/credentials.ts";
+import { eventCredentials, isCredential } from "../../runtime/events/credentials.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
-import { checkAuditTopic, encodeEventAccount } from "../access/publishing.ts";
+import { checkAuditTopic, encodeEventAccount, publishAs } from "../access/publishing.ts";
 import { goMicroServiceOf } from "./go_micro_paths.ts";
 import { bodyText, forwardableHeadersOf, goMicroPairsOf } from "./go_micro_request.ts";
 
 /** Options of {@link events}. */
 export interface EventsOptions {
   /** Publishes the events. */
-  readonly mesh: Pick<Mesh, "publish"> & Partial<Pick<Mesh, "use">>;
+  readonly mesh: Pick<Mesh, "publish" | "use">;
   /** The clock for the events' timestamps. */
   readonly clock: Clock;
   /** Topics that requests may publish to, such as `user` or `webhooks.*`. */
@@ -44,7 +44,7 @@ export function events(options: EventsOptions): GatewayHandler {
     if (request.method !== "POST" || !mayPublish(topic)) return undefined;
     const { without, added, account } = await admit(topic);
     checkAuditTopic(topic, account);
-    const keepsCredentials = mesh.use?.(eventCredentials).keep === true;
+    const keepsCredentials = mesh.use(eventCredentials).keep;
     const isForwarded = ([name]: readonly [string, string]) => keepsCredentials || !isCredential(name);
     const headers = forwardableHeadersOf(request, [...without, "content-encoding"]).filter(isForwarded);
     const muonHeaders = Object.entries(added).filter(([name]) =>
@@ -59,8 +59,7 @@ export function events(options: EventsOptions): GatewayHandler {
       data: bodyText(await body()),
       ...(queryPairs.length > 0 && { get: goMicroPairsOf(queryPairs) }),
     };
-    const options: object = { [VOUCHED]: { account: encodeEventAccount(account) } };
-    const { id } = await mesh.publish(topic, event, options).catch((cause) => {
+    const { id } = await publishAs(mesh, encodeEventAccount(account), { topic, event }).catch((cause) => {
       throw new MuonError("unavailable", "the event could not be published", { id: "muon.api", cause });
     });
     return {

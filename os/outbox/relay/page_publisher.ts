@@ -21,13 +21,13 @@ const MAX_REASON_LENGTH = 500;
 const ABSENCE_DURATION = 10_000;
 
 /** What a relay needs from its process. */
-export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
+export type RelayContext = Pick<ResourceContext, "process" | "brokerName" | "system" | "log">;
 
 /** The dependencies of a {@link PagePublisher}. */
 export interface PagePublisherDependencies {
   /** The codecs that decode the stored events. */
   readonly codecs: Codecs;
-  /** The caller, broker name, system and log of the process. */
+  /** The publisher, broker name, system and log of the process. */
   readonly context: RelayContext;
   /** The outbox. */
   readonly store: Pick<RelaySource, "has">;

@@ -14,14 +14,14 @@ import { PROTOBUF } from "../../../runtime/codec/codec.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/base/system/silence.ts";
 import { decodeEvent, metadataOf } from "../../../runtime/events/preparation.ts";
-import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/credentials.ts";
+import { ACCOUNT_HEADER, hasCredentials } from "../../../runtime/events/credentials.ts";
 import { processOf } from "../../../runtime/mesh/process.ts";
 import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
-import { WrongBrokerError } from "../../../runtime/events/events.ts";
+import { type Provenance, WrongBrokerError } from "../../../runtime/events/events.ts";
 import { isWithdrawal, withdrawTimer } from "../internal/broker_timers.ts";
 import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
 import { splitRecordFormat } from "../internal/record_format.ts";
@@ -64,7 +64,7 @@ export interface Publication {
 /** What a {@link PublicationSequence} needs. */
 interface SequenceDependencies {
   readonly codecs: Codecs;
-  readonly context: Pick<ResourceContext, "caller" | "system">;
+  readonly context: Pick<ResourceContext, "process" | "system">;
   readonly store: Pick<RelaySource, "has">;
 }
 
@@ -127,31 +127,25 @@ export class PublicationSequence {
       return decodeFailureOf(cause);
     }
     const { form: { external, ...form }, header } = formatAndHeader;
-    const isExternal = externalBrokerOf(processOf(this.#context).broker, topic) !== undefined;
+    const { broker, publisher } = processOf(this.#context);
+    const isExternal = externalBrokerOf(broker, topic) !== undefined;
     if (external && !isExternal) return { error: missingRouteError(topic), kind: "passing" };
     const metadata = metadataOf(header);
-    const trustedOptions = {
-      [VOUCHED]: {
-        account: header[ACCOUNT_HEADER],
-        keep: hasCredentials(metadata),
-        occurrence: header[OCCURRENCE_HEADER],
-        relayed: true,
-        intercepted: header[INTERCEPTED_HEADER] !== undefined,
-        inSequence: sequenceOptions,
-      },
+    const provenance: Provenance = {
+      account: header[ACCOUNT_HEADER],
+      keepsCredentials: hasCredentials(metadata),
+      isRelayed: true,
+      isIntercepted: header[INTERCEPTED_HEADER] !== undefined,
+      occurrence: header[OCCURRENCE_HEADER],
+      inSequence: sequenceOptions,
     };
-    return await this.#attempt(body.length, (signal) =>
-      this.#context.caller.publish(topic, eventValue, {
-        id,
-        metadata,
-        ...form,
-        ...trustedOptions,
-        signal,
-        // The outbox does not know the type of a protobuf message, so it decodes the message as bytes. Publish these
-        // bytes unchanged.
-        ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
-        ...(key === undefined ? {} : { key }),
-      }));
+    // The outbox does not know the type of a protobuf message, so it decodes the message as bytes. Publish these bytes
+    // unchanged.
+    const contentType = header["Content-Type"] === PROTOBUF ? PROTOBUF : undefined;
+    return await this.#attempt(body.length, (signal) => {
+      const options = { id, metadata, ...form, signal, contentType, key };
+      return publisher!.send(publisher!.prepare(topic, eventValue, options), provenance);
+    });
   }
 
   /** Sends `bytes` to the broker with `send`, within the timeout, and returns the failure if there is one. */

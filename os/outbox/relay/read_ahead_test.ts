@@ -47,8 +47,9 @@ function startRelay(count, { laneOf = () => "a", onEvent = () => {}, onLook = ()
     settle: ({ published }) => Promise.resolve(published.forEach((row) => rows.delete(row))),
     watch() {},
   };
-  const caller = {
-    async publish(_topic, _event, { id }) {
+  const publisher = {
+    prepare: (_topic, _event, { id }) => id,
+    async send(id) {
       await onEvent(Number(id), world);
       world.heard.push(id);
     },
@@ -56,7 +57,7 @@ function startRelay(count, { laneOf = () => "a", onEvent = () => {}, onLook = ()
   const system = { clock, platform: { endOfTurn: setImmediate } };
   const relay = new Relay(store, {
     codecs: new Codecs([json()]),
-    context: { caller, system, log: SILENT, brokerName: () => "redis://a" },
+    context: { process: { publisher }, system, log: SILENT, brokerName: () => "redis://a" },
   });
   return Object.assign(world, {
     [Symbol.asyncDispose]: () => relay[Symbol.asyncDispose](),

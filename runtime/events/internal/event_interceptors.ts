@@ -14,7 +14,7 @@ import { captureContext } from "../../base/system/async_context.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { isPromise } from "../../base/util/async.ts";
-import type { PassedEvent } from "./passed_event.ts";
+import type { PreparedEvent } from "./prepared_event.ts";
 
 /** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */
 const NEVER: AbortSignal | undefined = /* @__PURE__ */ sharedSignal();
@@ -39,10 +39,9 @@ export interface EventOrigin {
   readonly use: Invocation["use"];
 }
 
-/** Creates the invocation that the interceptors get for an event. */
+/** Creates the invocation that the interceptors get for an event. {@link interceptEvent} gives it its `input`. */
 export function eventInvocation(
   topic: string,
-  event: unknown,
   { metadata, parent, signal, use }: EventOrigin,
 ): Invocation {
   return {
@@ -50,7 +49,7 @@ export function eventInvocation(
     kind: "event",
     service: "",
     endpoint: topic,
-    input: event,
+    input: undefined,
     metadata,
     values: new Values(),
     signal: signal ?? NEVER ?? new AbortController().signal,
@@ -63,21 +62,21 @@ export function eventInvocation(
   };
 }
 
-/** Wraps interceptors around a publication, and connects the `input` of its invocation to the passed event. */
+/** Wraps interceptors around a publication, and connects the `input` of its invocation to the prepared event. */
 export function interceptEvent(
   interceptors: readonly Interceptor[],
   send: Handler,
-  { invocation, passed }: { readonly invocation: Invocation; readonly passed: PassedEvent },
+  { invocation, prepared }: { readonly invocation: Invocation; readonly prepared: PreparedEvent },
 ): Handler {
   Object.defineProperty(invocation, "input", {
-    get: () => passed.lend(),
-    set: (event) => passed.replace(event),
+    get: () => prepared.lend(),
+    set: (event) => prepared.replace(event),
   });
   return interceptPassed(interceptors, send, {
     passedOf(given) {
       // An interceptor may pass a copy of the invocation on.
-      if (given !== invocation) passed.replace(given.input);
-      return passed;
+      if (given !== invocation) prepared.replace(given.input);
+      return prepared;
     },
   });
 }
@@ -90,7 +89,7 @@ export interface StoredEventInterception {
   /** The interceptors, outermost first. */
   readonly interceptors: readonly Interceptor[];
   /** The event's value, which an interceptor may change. */
-  readonly passed: PassedEvent;
+  readonly prepared: PreparedEvent;
   /** What `next` gives the interceptors. */
   readonly receipt: Receipt;
   /** Keeps a value that an interceptor enters in an `AsyncLocalStorage` from the code after the write. */
@@ -105,17 +104,17 @@ export interface StoredEventInterception {
  */
 export function interceptStoredEvent(
   invocation: Invocation,
-  { interceptors, passed, receipt, platform, log }: StoredEventInterception,
+  { interceptors, prepared, receipt, platform, log }: StoredEventInterception,
 ): InterceptedEvent | undefined | Promise<InterceptedEvent | undefined> {
   const { promise, resolve, reject } = Promise.withResolvers<InterceptedEvent | undefined>();
   let intercepted: InterceptedEvent | undefined;
   const store: Handler = ({ endpoint, metadata }) => {
-    passed.keep();
+    prepared.keep();
     resolve(intercepted ??= { endpoint, metadata });
     return Promise.resolve(receipt);
   };
   const result = captureContext(platform)(
-    interceptEvent(interceptors, store, { invocation, passed }),
+    interceptEvent(interceptors, store, { invocation, prepared }),
     invocation,
   );
   if (!isPromise(result)) return intercepted;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Broker, type Message, RefusedMessage } from "../../broker/broker.ts";
+import { type Broker, type InSequence, type Message, RefusedMessage } from "../../broker/broker.ts";
 import type { PublishOptions, Receipt } from "../../base/model/call.ts";
 import { CallStats } from "../../base/model/call_stats.ts";
 import { canceled } from "../../client/pending_call.ts";
@@ -23,18 +23,17 @@ import { untilAborted } from "../../base/util/async.ts";
 import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
 import { refuseRepeatedEffect } from "../../base/model/repeated_function.ts";
 import { takeOptions } from "../../base/model/passed_value.ts";
-import { FENCE, Metadata } from "../../base/model/metadata.ts";
+import type { Metadata } from "../../base/model/metadata.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { System } from "../../base/system/platform.ts";
 import { checkNames } from "../../base/model/policy.ts";
-import { type AnySchema, schemaProblem } from "../../base/schema/schema.ts";
+import { schemaProblem } from "../../base/schema/schema.ts";
 import { Senders } from "../../base/model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../../base/model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../../base/model/trace.ts";
 import { withoutNull } from "../../base/util/without_null.ts";
-import type { Parent } from "../../server/server_call.ts";
 import { StatsTable } from "../../base/model/stats_table.ts";
-import { isReservedHeader } from "./event_codec.ts";
+import { type EventTopic, isReservedHeader } from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -42,15 +41,18 @@ import {
   inheritedAccount,
   type Sealed,
   stripCredentials,
-  VOUCHED,
-  type Vouched,
 } from "../credentials.ts";
 import { eventInvocation, interceptEvent } from "./event_interceptors.ts";
 import { checkGuarantees } from "./guarantees.ts";
 import { type FindElsewhere, WrongBrokerError } from "./other_brokers.ts";
 import type { Outboxes } from "../outboxes.ts";
-import { PassedEvent } from "./passed_event.ts";
-import { type RecordForm, recordFormOf, withOwnHeaders } from "./record_options.ts";
+import {
+  initialMetadataOf,
+  type PreparedEvent,
+  prepareEvent,
+  type PublishOptionsWithParent,
+} from "./prepared_event.ts";
+import { withOwnHeaders } from "./record_options.ts";
 
 /** Options of {@link Publisher}. */
 export interface PublisherOptions {
@@ -88,11 +90,26 @@ const PUBLISH_OPTIONS: Readonly<Record<keyof PublishOptions, true>> = {
   at: true,
 };
 
+/** @throws {TypeError} If the topic's name is invalid or a pattern, or its schema is none. */
+function checkedTopic(topic: string | Topic): EventTopic {
+  const name = typeof topic === "string" ? topic : topic?.name;
+  checkTopicName(name);
+  const problem = typeof topic === "string" ? undefined : schemaProblem(topic, "schema");
+  if (problem !== undefined) throw new TypeError(`publish on "${name}": ${problem}`);
+  checkSingleTopic(name);
+  return { name, schema: typeof topic === "string" ? undefined : topic.schema };
+}
+
 /** @throws {TypeError} If an option is unknown, or `signal` is no AbortSignal. */
-function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent | undefined }) | undefined) {
+function checkPublishOptions(topic: string, given: PublishOptionsWithParent | undefined): void {
   if (typeof given !== "object" || given === null) return checkNames(given, PUBLISHING);
-  // `durable` is an option of subscriptions. `publish` throws a more helpful error for `durable: true`.
-  const { parent: _, durable: _durable, ...options } = given as typeof given & { readonly durable?: unknown };
+  const { parent: _, durable, ...options } = given as typeof given & { readonly durable?: unknown };
+  if (durable === true) {
+    throw new TypeError(
+      `Cannot publish to "${topic}" with durable: true: it is an option of subscriptions, which say whether events are ` +
+        "kept for them",
+    );
+  }
   checkNames(options, PUBLISHING);
   const { id, signal } = options;
   if (id !== undefined && id !== null) checkEventId(id, 'Option "id" of publish');
@@ -102,10 +119,49 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
   );
 }
 
+/** Returns the signal that ends a publication. Throws if it is aborted already. */
+function signalOf({ signal: own, parent }: PublishOptionsWithParent): AbortSignal | undefined {
+  const outer = parent?.signal;
+  if (outer?.aborted) throw endedContext(canceled(outer.reason), "muon.client");
+  if (own?.aborted) throw canceled(own.reason);
+  return own && outer ? AbortSignal.any([own, outer]) : own ?? outer;
+}
+
+/**
+ * What muon's own code, such as an outbox or the gateway, has established about an event. It is a parameter of
+ * {@link Publisher.send} and never an option of `publish`, so that no caller can claim an account.
+ */
+export interface Provenance {
+  /** The value of the event's {@link ACCOUNT_HEADER}; `undefined`: the account of its token, or of its parent. */
+  readonly account: string | undefined;
+  /** Whether the credentials in its metadata stay there. @default {false} */
+  readonly keepsCredentials?: boolean;
+  /** Whether it comes from an outbox, so that any process may have written it. @default {false} */
+  readonly isRelayed?: boolean;
+  /** Whether the interceptors have run when it was written, and so do not run again. @default {false} */
+  readonly isIntercepted?: boolean;
+  /** The id that distinguishes timers with the same event id. @default {only a delayed event gets one} */
+  readonly occurrence?: string | undefined;
+  /** The events that an outbox publishes together, among which it keeps its order. @default {it goes alone} */
+  readonly inSequence?: InSequence | undefined;
+}
+
+/** What stays the same while an event is sent, however often an interceptor passes it on. */
+interface Sending {
+  readonly prepared: PreparedEvent;
+  readonly provenance: Provenance;
+  readonly id: string;
+  readonly signal: AbortSignal | undefined;
+  /** When a delayed event is due, in ms since the epoch. */
+  readonly at: number | undefined;
+  readonly occurrence: string | undefined;
+}
+
 /** How often publishing makes a process read the registry, in ms. An outbox must lose no event, so it reads more often. */
 const LOOK_ELSEWHERE = { direct: 60_000, relayed: 5_000 };
 
-const NO_OPTIONS: PublishOptions & { readonly parent?: undefined } = {};
+const NO_OPTIONS: PublishOptions = {};
+const FROM_PROGRAM: Provenance = { account: undefined };
 const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as const;
 
 /** What a process has counted for a topic. */
@@ -140,12 +196,9 @@ export class Publisher {
     return this.#stats.values();
   }
 
-  /** Counts an event that this process has written to an outbox, or has published from an outbox. */
-  countOutbox(topic: string, what: "written" | "relayed", writer?: string): void {
-    const counts = this.#stats.of(topic, false);
-    counts.senders.count(writer);
-    counts.outbox ??= { written: 0, relayed: 0 };
-    counts.outbox[what]++;
+  /** Counts an event that this process has written to an outbox. `writer` is the service whose handler wrote it. */
+  countWritten(topic: string, writer: string | undefined): void {
+    this.#countOutbox(topic, "written", writer);
   }
 
   /**
@@ -157,89 +210,44 @@ export class Publisher {
    * `unimplemented`, if the broker cannot honour `key` or `required`; the broker's error, if it does not accept the
    * message.
    */
-  async publish(
-    topic: string | Topic,
-    event: unknown,
-    given?: PublishOptions & { readonly parent?: Parent | undefined },
-  ): Promise<Receipt> {
-    const { system, codecs, interceptors, recorder } = this.#options;
+  publish(topic: string | Topic, event: unknown, options?: PublishOptionsWithParent): Promise<Receipt> {
+    try {
+      const prepared = this.prepare(topic, event, options);
+      return this.send(prepared);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Checks the arguments of {@link Publisher.publish}, and prepares the event. */
+  prepare(givenTopic: string | Topic, event: unknown, given?: PublishOptionsWithParent): PreparedEvent {
+    const { broker, codecs } = this.#options;
+    const topic = checkedTopic(givenTopic);
+    checkPublishOptions(topic.name, given);
+    if (brokerOf(broker, topic.name).name === NO_BROKER && !isSystemTopic(topic.name)) {
+      throw noBrokerError(`An event on "${topic.name}"`);
+    }
     const options = given === undefined || given === null ? NO_OPTIONS : withoutNull(takeOptions(given));
-    const name = typeof topic === "string" ? topic : topic?.name;
-    checkTopicName(name);
-    const problem = typeof topic === "string" ? undefined : schemaProblem(topic, "schema");
-    if (problem !== undefined) throw new TypeError(`publish on "${name}": ${problem}`);
-    checkSingleTopic(name);
-    if ((options as { readonly durable?: unknown }).durable === true) {
-      throw new TypeError(
-        `Cannot publish to "${name}" with durable: true: it is an option of subscriptions, which say whether events are ` +
-          "kept for them",
-      );
-    }
-    checkPublishOptions(given);
-    if (brokerOf(this.#options.broker, name).name === NO_BROKER && !isSystemTopic(name)) {
-      throw noBrokerError(`An event on "${name}"`);
-    }
-    const form = recordFormOf(event, options, options.contentType);
-    const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
-    const at = options.delay === undefined && options.at === undefined
-      ? undefined
-      : this.#dueTime(name, options);
-    const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
-    // An outbox has checked its event at the write, and must publish whatever it has stored.
-    if ((options.key !== undefined || options.required) && !vouched?.relayed) {
-      checkGuarantees(brokerOf(this.#options.broker, name), name, options);
-    }
-    const own = Metadata.from(options.metadata);
-    const { parent } = options;
-    const outer = parent?.signal;
-    const signal = options.signal && outer
-      ? AbortSignal.any([options.signal, outer])
-      : options.signal ?? outer;
-    if (outer?.aborted) throw endedContext(canceled(outer.reason), "muon.client");
-    if (signal?.aborted) throw canceled(signal.reason);
-    const metadata = parent === undefined ? own : parent.forwarded.without(FENCE).with(own);
+    return prepareEvent(event, { topic, options, codecs, contentType: options.contentType, broker });
+  }
+
+  /** Sends an event through the interceptors to the broker, and records the outcome. Call it before any `await`. */
+  async send(prepared: PreparedEvent, provenance: Provenance = FROM_PROGRAM): Promise<Receipt> {
+    const { system, recorder } = this.#options;
+    const { topic: { name }, options } = prepared.settings;
+    const sending = this.#begin(prepared, provenance);
+    const metadata = initialMetadataOf(options, options.parent);
     const caller = validTraceparent(metadata.get(TRACEPARENT));
-    const isRecorded = recorder?.samples(caller === undefined ? undefined : isSampled(caller));
-    const service = parent?.invocation?.service ?? "";
-    const span = isRecorded
-      ? recorder?.open({ kind: "producer", service, endpoint: name }, caller, metadata)
+    const service = options.parent?.invocation?.service ?? "";
+    const span = recorder?.samples(caller === undefined ? undefined : isSampled(caller))
+      ? recorder.open({ kind: "producer", service, endpoint: name }, caller, metadata)
       : undefined;
     const started = system.clock.now();
-    const invocation = eventInvocation(name, event, {
-      metadata: span === undefined ? metadata : withinSpan(metadata, span),
-      parent,
-      signal,
-      use: this.#options.use,
-    });
-    const id = options.id ?? uuid(system.entropy);
-    // Let muon's own events through. They report a write that has happened, and on workerd an outbox relays in the async
-    // context that has opened its store.
-    if (!vouched?.relayed && !name.startsWith("muon.")) {
-      refuseRepeatedEffect(
-        `publish on ${name}`,
-        "Pass { publish: event(topic, value) } to the write",
-      );
-    }
-    const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
-    const schema = typeof topic === "string" ? undefined : topic.schema;
-    const passed = new PassedEvent(event, {
-      topic: { name, schema },
-      codecs,
-      contentType: options.contentType,
-      form,
-      isExternal,
-    });
-    const send: Handler = (final) =>
-      this.#send(final, { id, schema, passed, options, form, signal, vouched, at, occurrence });
-    const handle = interceptors.length === 0 || vouched?.intercepted
-      ? send
-      : interceptEvent(interceptors, send, { invocation, passed });
-    // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
     try {
-      // If an interceptor enters a value in an `AsyncLocalStorage`, it is valid for this event only, not for the code
-      // after `publish`.
-      const run = captureContext(system.platform);
-      const receipt = await untilAborted(Promise.resolve(run(handle, invocation)), signal) as Receipt;
+      const receipt = await this.#intercept(
+        sending,
+        span === undefined ? metadata : withinSpan(metadata, span),
+      );
       const { stats, senders } = this.#stats.of(name, receipt?.accepted > 0);
       stats.ok++;
       senders.count(service);
@@ -259,7 +267,7 @@ export class Publisher {
         ? ofCall(error instanceof RefusedMessage || error instanceof WrongBrokerError ? error : error.at({}))
         : error;
     } finally {
-      if (vouched?.relayed) this.countOutbox(name, "relayed");
+      if (provenance.isRelayed) this.#countOutbox(name, "relayed");
     }
   }
 
@@ -290,8 +298,33 @@ export class Publisher {
     return false;
   }
 
+  #countOutbox(topic: string, what: "written" | "relayed", writer?: string): void {
+    const counts = this.#stats.of(topic, false);
+    counts.senders.count(writer);
+    counts.outbox ??= { written: 0, relayed: 0 };
+    counts.outbox[what]++;
+  }
+
+  /** Refuses an event that cannot be sent here and now, and fixes its identity and its time. */
+  #begin(prepared: PreparedEvent, provenance: Provenance): Sending {
+    const { broker, system: { entropy } } = this.#options;
+    const { topic: { name }, options } = prepared.settings;
+    const at = this.#dueTime(name, options);
+    if (needsGuarantees(options, provenance)) checkGuarantees(brokerOf(broker, name), name, options);
+    const signal = signalOf(options);
+    // Let muon's own events through. They report a write that has happened, and on workerd an outbox relays in the async
+    // context that has opened its store.
+    if (!provenance.isRelayed && !name.startsWith("muon.")) {
+      refuseRepeatedEffect(`publish on ${name}`, "Pass { publish: event(topic, value) } to the write");
+    }
+    const id = options.id ?? uuid(entropy);
+    const occurrence = at === undefined ? provenance.occurrence : occurrenceOf(at, uuid(entropy));
+    return { prepared, provenance, id, signal, at, occurrence };
+  }
+
   /** A broker that cannot wait refuses every time, also one that has come: otherwise it would fail only now and then. */
   #dueTime(topic: string, options: PublishOptions): number | undefined {
+    if (options.delay === undefined && options.at === undefined) return undefined;
     const { broker, system } = this.#options;
     const at = dueTime(options, system.clock.wall());
     if (brokerOf(broker, topic).can?.schedule !== true) throw this.#noSchedule(topic);
@@ -309,65 +342,44 @@ export class Publisher {
     return new MuonError("unimplemented", detail, { id: "muon.client", notProcessed: true });
   }
 
-  /** Throws if a topic has queues only on other brokers. A subscription without a queue may have heard the event. */
-  async #checkElsewhere(
-    topic: string,
-    { receipt, vouched }: { readonly receipt?: Receipt; readonly vouched?: Vouched | undefined },
-  ): Promise<void> {
-    const { findElsewhere, broker } = this.#options;
-    const maxAge = vouched?.relayed ? LOOK_ELSEWHERE.relayed : LOOK_ELSEWHERE.direct;
-    const other = await findElsewhere?.(topic, { maxAge, isUnheard: receipt?.accepted === 0 });
-    if (other === undefined) return;
-    throw new WrongBrokerError(topic, { own: broker.name, other, wasHeard: Boolean(receipt?.accepted) });
+  /** Runs the interceptors around {@link Publisher.#deliver}, unless they have run at the event's write. */
+  #intercept(sending: Sending, metadata: Metadata): Promise<Receipt> {
+    const { system, interceptors, use } = this.#options;
+    const { prepared, provenance, signal } = sending;
+    const { topic, options: { parent } } = prepared.settings;
+    const invocation = eventInvocation(topic.name, { metadata, parent, signal, use });
+    const deliver: Handler = (final) => this.#deliver(final, sending);
+    const handle = interceptors.length === 0 || provenance.isIntercepted
+      ? deliver
+      : interceptEvent(interceptors, deliver, { invocation, prepared });
+    // If an interceptor enters a value in an `AsyncLocalStorage`, it is valid for this event only, not for the code
+    // after `publish`.
+    const run = captureContext(system.platform);
+    // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
+    return untilAborted(Promise.resolve(run(handle, invocation)), signal) as Promise<Receipt>;
   }
 
-  async #send(
-    invocation: Invocation,
-    { id, schema, passed, options, form, signal, vouched, at, occurrence }: {
-      readonly id: string;
-      readonly schema: AnySchema | undefined;
-      readonly passed: PassedEvent;
-      readonly options: PublishOptions;
-      readonly form: RecordForm | undefined;
-      readonly signal: AbortSignal | undefined;
-      readonly vouched: Vouched | undefined;
-      readonly at: number | undefined;
-      readonly occurrence: string | undefined;
-    },
-  ): Promise<Receipt> {
-    const { use, system: { clock } } = this.#options;
-    const name = invocation.endpoint;
+  /** Validates an event as the last interceptor has passed it on, replaces its credentials, and gives it to the broker. */
+  async #deliver(invocation: Invocation, sending: Sending): Promise<Receipt> {
+    const { prepared, provenance, id, signal, at } = sending;
+    const { topic: { schema }, options } = prepared.settings;
+    const { endpoint: name, parent } = invocation;
     const broker = brokerOf(this.#options.broker, name);
     const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
     // The event's own values are sent, not the result of the validation: each subscriber parses it with its own schema,
     // which may add defaults and brands.
-    const checking = passed.check();
-    if (schema !== undefined || hasCredentials(invocation.metadata)) passed.keep();
+    const checking = prepared.check();
+    if (schema !== undefined || hasCredentials(invocation.metadata)) prepared.keep();
     if (schema !== undefined) await checking;
-    const sealed: Sealed = hasCredentials(invocation.metadata) && vouched?.keep !== true && !isExternal
-      ? await invocation.use(eventCredentials).seal(invocation.metadata, invocation.parent)
-      : { metadata: invocation.metadata, account: inheritedAccount(invocation.parent) };
-    const account = vouched?.account ?? sealed.account;
-    let metadata = sealed.metadata.traced(this.#traces).toJSON();
-    for (const key of Object.keys(metadata)) if (isReservedHeader(key)) throw clash(key);
-    const { header, body } = passed.encoded();
-    Object.assign(metadata, header);
-    if (isExternal) metadata = stripCredentials(metadata, { use, isExternal });
-    if (form?.headers !== undefined) {
-      metadata = withOwnHeaders(metadata, stripCredentials(form.headers, { use, isExternal }));
-    }
-    const message: Message = { id, header: metadata, body, key: options.key };
-    metadata["Micro-Topic"] = name;
-    metadata["Micro-Id"] = id;
-    // The server of an external topic has a time of its own for each record.
-    if (!isExternal) metadata[TIME_HEADER] = `${Math.floor(Math.max(at ?? 0, clock.wall()))}`;
-    if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
-    if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
-    if (broker.learnAbilities && (options.key !== undefined || options.required) && !vouched?.relayed) {
+    const sealed: Sealed = hasCredentials(invocation.metadata) && !provenance.keepsCredentials && !isExternal
+      ? await invocation.use(eventCredentials).seal(invocation.metadata, parent)
+      : { metadata: invocation.metadata, account: inheritedAccount(parent) };
+    const message = this.#messageOf(sending, sealed, name, isExternal);
+    if (broker.learnAbilities && needsGuarantees(options, provenance)) {
       await broker.learnAbilities();
       checkGuarantees(broker, name, options);
     }
-    if (at !== undefined) await this.#checkElsewhere(name, {});
+    if (at !== undefined) await this.#checkElsewhere(name, provenance);
     // A topic and an id name one timer, so this one replaces that of a write. The order matters: an outbox that still
     // has such a timer deletes the broker's.
     if (at !== undefined && options.id !== undefined && !isSystemTopic(name)) {
@@ -378,12 +390,12 @@ export class Publisher {
       message,
       at !== undefined
         ? { signal, at, delay: options.delay }
-        : vouched?.inSequence === undefined
+        : provenance.inSequence === undefined
         ? { signal }
-        : { signal, inSequence: vouched.inSequence },
+        : { signal, inSequence: provenance.inSequence },
     );
     if (at === undefined && !isExternal && this.#options.findElsewhere) {
-      await this.#checkElsewhere(name, { receipt, vouched });
+      await this.#checkElsewhere(name, provenance, receipt);
     }
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
@@ -395,6 +407,41 @@ export class Publisher {
     }
     return receipt;
   }
+
+  #messageOf(sending: Sending, sealed: Sealed, topic: string, isExternal: boolean): Message {
+    const { use, system: { clock } } = this.#options;
+    const { prepared, provenance: { account = sealed.account }, id, at, occurrence } = sending;
+    const { form, options } = prepared.settings;
+    let header = sealed.metadata.traced(this.#traces).toJSON();
+    for (const key of Object.keys(header)) if (isReservedHeader(key)) throw clash(key);
+    const encoded = prepared.encoded();
+    Object.assign(header, encoded.header);
+    if (isExternal) header = stripCredentials(header, { use, isExternal });
+    if (form?.headers !== undefined) {
+      header = withOwnHeaders(header, stripCredentials(form.headers, { use, isExternal }));
+    }
+    header["Micro-Topic"] = topic;
+    header["Micro-Id"] = id;
+    // The server of an external topic has a time of its own for each record.
+    if (!isExternal) header[TIME_HEADER] = `${Math.floor(Math.max(at ?? 0, clock.wall()))}`;
+    if (occurrence !== undefined) header[OCCURRENCE_HEADER] = occurrence;
+    if (account !== undefined) header[ACCOUNT_HEADER] = account;
+    return { id, header, body: encoded.body, key: options.key };
+  }
+
+  /** Throws if a topic has queues only on other brokers. A subscription without a queue may have heard the event. */
+  async #checkElsewhere(topic: string, { isRelayed }: Provenance, receipt?: Receipt): Promise<void> {
+    const { findElsewhere, broker } = this.#options;
+    const maxAge = isRelayed ? LOOK_ELSEWHERE.relayed : LOOK_ELSEWHERE.direct;
+    const other = await findElsewhere?.(topic, { maxAge, isUnheard: receipt?.accepted === 0 });
+    if (other === undefined) return;
+    throw new WrongBrokerError(topic, { own: broker.name, other, wasHeard: Boolean(receipt?.accepted) });
+  }
+}
+
+/** An outbox has checked the guarantees of its event at the write, and must publish whatever it has stored. */
+function needsGuarantees({ key, required }: PublishOptions, { isRelayed }: Provenance): boolean {
+  return (key !== undefined || Boolean(required)) && !isRelayed;
 }
 
 function clash(key: string): MuonError {

@@ -1,5 +1,5 @@
 /** `muon publish` */
-import { type Mesh, MuonError } from "../../../mod.ts";
+import { type Mesh, MuonError, type Receipt } from "../../../mod.ts";
 import { Metadata } from "../../../plugin.ts";
 import { encodeAccount } from "../../../runtime/events/credentials.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
@@ -41,16 +41,19 @@ export default defineCommand({
       "muon help publish",
     );
     const token = io.guest === undefined ? commandLine.setting("auth_token")?.trim() : undefined;
+    const sender = await senderOf(io, { mesh, metadata: eventMetadata, token });
     const options = {
       required: requiresSubscriber,
       signal: io.signal,
-      ...await publishOptionsWithAccount(io, { mesh, metadata: eventMetadata, token }),
+      metadata: sender.metadata,
       ...(orderingKey === undefined ? {} : { key: orderingKey }),
     };
-    const { id: eventId, accepted: acceptedCount } = await checked(
-      () => mesh.publish(topic, event ?? {}, options),
-      "muon help publish",
-    );
+    const publish = async (): Promise<Receipt> => {
+      if (!sender.metadata.has("authorization")) return await mesh.publish(topic, event ?? {}, options);
+      const { publishAs } = await import("../../../web/access/publishing.ts");
+      return await publishAs(mesh, sender.account, { topic, event: event ?? {}, ...options });
+    };
+    const { id: eventId, accepted: acceptedCount } = await checked(publish, "muon help publish");
     if (io.json) printJson(io, { id: eventId, accepted: acceptedCount });
     else io.out(`${eventId} taken by ${acceptedCount}\n`);
     return 0;
@@ -58,25 +61,23 @@ export default defineCommand({
 });
 
 /**
- * Returns the publish options that attach an account to an event. The account is that of the remote user, of the token
- * in the event's metadata, or of `token`.
+ * Returns the metadata and the verified account of an event. The account is that of the remote user, or of `token`.
+ * Without either, a token in the metadata is verified when the event is sent.
  */
-async function publishOptionsWithAccount(
+async function senderOf(
   io: Io,
   { mesh, metadata, token }: {
     readonly mesh: Mesh;
     readonly metadata: Metadata;
     readonly token: string | undefined;
   },
-): Promise<{ readonly metadata: Metadata }> {
-  const hasAuthorization = metadata.has("authorization");
-  if (!hasAuthorization && !token) return { metadata };
-  const { publishOptionsFor } = await import("../../../web/access/publishing.ts");
-  if (hasAuthorization) return await publishOptionsFor(mesh, metadata, io.guest?.publisher?.account);
+): Promise<{ readonly metadata: Metadata; readonly account?: string | undefined }> {
+  if (metadata.has("authorization")) return { metadata, account: io.guest?.publisher?.account };
+  if (!token) return { metadata };
   const { openAuthenticator } = await import("../../../web/access/tokens.ts");
   try {
-    const account = encodeAccount(await openAuthenticator(mesh).verify(token!));
-    return await publishOptionsFor(mesh, metadata.with({ authorization: `Bearer ${token}` }), account);
+    const account = encodeAccount(await openAuthenticator(mesh).verify(token));
+    return { metadata: metadata.with({ authorization: `Bearer ${token}` }), account };
   } catch (error) {
     // Only warn, and publish without an account, because the token may be meant for the registry or the store.
     const reason = MuonError.from(error).detail;

@@ -28,7 +28,7 @@ import { checkedRecord } from "../../cli/record.ts";
 import { allServices, findService } from "../../cli/services.ts";
 import { forwardableHeadersOf } from "../../../web/handlers/go_micro_request.ts";
 import { redactedError } from "../../../runtime/base/model/outside_error.ts";
-import { publishOptionsFor } from "../../../web/access/publishing.ts";
+import { metadataToPublish } from "../../../web/access/publishing.ts";
 
 const READ_BODY_OPTIONS = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
 const EMPTY_RESPONSE: BareAnswer = { status: 200, headers: {}, body: null };
@@ -107,7 +107,7 @@ export async function publishRaw(
     forwardableHeadersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
   );
   const body = await readBody(request, READ_BODY_OPTIONS);
-  const { metadata: publishedMetadata } = await publishOptionsFor(
+  const publishedMetadata = await metadataToPublish(
     service,
     requestMetadata,
     publisher?.account,

@@ -9,6 +9,7 @@ import { brokerOf } from "../../runtime/broker/routes.ts";
 import { eventCredentials, hasCredentials } from "../../runtime/events/credentials.ts";
 import {
   eventInvocation,
+  initialMetadataOf,
   type InterceptedEvent,
   interceptStoredEvent,
 } from "../../runtime/events/preparation.ts";
@@ -19,10 +20,10 @@ import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
-import { type CapturedEvent, initialMetadataOf } from "./waiting_event.ts";
+import type { CapturedEvent } from "./waiting_event.ts";
 
 /** An event that can be encoded, or `undefined` if an interceptor has dropped it. */
-export type PreparedEvent = CapturedEvent | undefined;
+export type CheckedEvent = CapturedEvent | undefined;
 
 /** Who writes an event. */
 export interface EventWriter {
@@ -41,33 +42,28 @@ export interface EventWriter {
  * @throws {TypeError} If the topic's name is invalid, or a synchronous write would have to wait.
  * @throws {MuonError} `internal`, if the event does not match the schema.
  */
-export function prepareEvent(
+export function checkEvent(
   event: CapturedEvent,
   writer: EventWriter,
-): PreparedEvent | Promise<PreparedEvent> {
-  return (event.preparation ??= { result: interceptAndCheck(event, writer) }).result;
+): CheckedEvent | Promise<CheckedEvent> {
+  return (event.checked ??= { result: interceptAndCheck(event, writer) }).result;
 }
 
 function interceptAndCheck(
   event: CapturedEvent,
   writer: EventWriter,
-): PreparedEvent | Promise<PreparedEvent> {
-  const { topic, passed } = event;
+): CheckedEvent | Promise<CheckedEvent> {
+  const { topic, prepared } = event;
   const { context: { system: { entropy, platform }, log, use }, parent } = writer;
   const { callInterceptors: interceptors = [] } = processOf(writer.context);
   checkTopicName(topic?.name);
   const metadata = initialMetadataOf(event.options, parent);
   if (interceptors.length === 0) return check({ ...event, metadata }, writer);
   const id = event.options.id ?? uuid(entropy);
-  const invocation = eventInvocation(topic.name, undefined, {
-    metadata,
-    parent,
-    signal: parent?.signal,
-    use,
-  });
+  const invocation = eventInvocation(topic.name, { metadata, parent, signal: parent?.signal, use });
   const receipt = { id, accepted: 1 };
-  const interception = interceptStoredEvent(invocation, { interceptors, passed, receipt, platform, log });
-  const checkIntercepted = (result: InterceptedEvent | undefined): PreparedEvent | Promise<PreparedEvent> => {
+  const interception = interceptStoredEvent(invocation, { interceptors, prepared, receipt, platform, log });
+  const checkIntercepted = (result: InterceptedEvent | undefined): CheckedEvent | Promise<CheckedEvent> => {
     if (result === undefined) return undefined;
     checkTopicName(result.endpoint);
     // The caller's own token is usually verified by now, but a token that an interceptor has added is not.
@@ -96,14 +92,14 @@ function check(
   event: CapturedEvent,
   { context, isSynchronous }: EventWriter,
 ): CapturedEvent | Promise<CapturedEvent> {
-  const { topic: { name }, passed, options } = event;
+  const { topic: { name }, prepared, options } = event;
   let validation: Promise<unknown> | undefined;
   try {
-    validation = passed.check()?.catch(throwRefusal);
+    validation = prepared.check()?.catch(throwRefusal);
   } catch (error) {
     throwRefusal(error);
   }
-  passed.keep();
+  prepared.keep();
   if (isSynchronous) {
     if (validation === undefined) return event;
     throw cannotWaitError(validation, `The schema of ${name} is asynchronous`);

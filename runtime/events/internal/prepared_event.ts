@@ -4,10 +4,13 @@
  * @module
  */
 
-import { TOMBSTONE_HEADER } from "../../broker/broker.ts";
+import { type Broker, TOMBSTONE_HEADER } from "../../broker/broker.ts";
+import { externalBrokerOf } from "../../broker/routes.ts";
 import { contentTypeOf } from "../../broker/rules.ts";
 import { typeOf } from "../../codec/codec.ts";
 import type { Codecs } from "../../codec/codecs.ts";
+import type { PublishOptions } from "../../base/model/call.ts";
+import { FENCE, Metadata } from "../../base/model/metadata.ts";
 import { PassedValue } from "../../base/model/passed_value.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { validateEvent } from "../../base/schema/converted_json.ts";
@@ -16,6 +19,7 @@ import { type AnySchema, validate } from "../../base/schema/schema.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { isJsonValue } from "../../base/util/json.ts";
 import { declaredPartOf, isPartOf } from "../../base/schema/declared_part.ts";
+import type { Parent } from "../../server/server_call.ts";
 import {
   decodeEvent,
   encodeAs,
@@ -24,39 +28,61 @@ import {
   EVENT_CONTENT_TYPE,
   type EventTopic,
 } from "./event_codec.ts";
-import type { RecordForm } from "./record_options.ts";
+import { type RecordForm, recordFormOf } from "./record_options.ts";
 
 const BYTES_CONTENT_TYPE = "application/octet-stream";
 
-/** The settings with which an event is encoded. */
-export interface EventEncoding {
+/** The settings with which an event is encoded and sent. */
+export interface EventSettings {
   /** The event's topic. */
   readonly topic: EventTopic;
+  /** The options that the program has passed with the event. */
+  readonly options: PublishOptionsWithParent;
   /** The codecs that are available for encoding. */
   readonly codecs: Codecs;
   /** @default {as `encodeEvent` chooses} */
   readonly contentType?: string | undefined;
-  /**
-   * The options `headers`, `raw` and `tombstone`, which write a record as other programs expect it.
-   * @default {none is set}
-   */
-  readonly form?: RecordForm | undefined;
-  /**
-   * Whether the topic is external. The event is then sent only in the body, without a lossless copy in a header.
-   * @default {false}
-   */
-  readonly isExternal?: boolean;
+  /** The options `headers`, `raw` and `tombstone`, which write a record as other programs expect it, if one is set. */
+  readonly form: RecordForm | undefined;
+  /** Whether the topic is external. The event is then sent only in the body, without a lossless copy in a header. */
+  readonly isExternal: boolean;
+}
+
+/** The options of `publish`, with the call whose handler publishes the event. */
+export type PublishOptionsWithParent = PublishOptions & { readonly parent?: Parent | undefined };
+
+/**
+ * Takes an event from the program, and decides how it is encoded. Every event begins here, whether it goes to the
+ * broker or to an outbox.
+ *
+ * @throws {TypeError} If `headers`, `raw` or `tombstone` is invalid.
+ */
+export function prepareEvent(
+  event: unknown,
+  { topic, options, codecs, contentType, broker }:
+    & Omit<EventSettings, "form" | "isExternal">
+    & { readonly broker: Broker | undefined },
+): PreparedEvent {
+  const form = recordFormOf(event, options, contentType);
+  const isExternal = externalBrokerOf(broker, topic?.name) !== undefined;
+  return new PreparedEvent(event, { topic, options, codecs, contentType, form, isExternal });
+}
+
+/** Returns the metadata of an event before the interceptors: what its call forwards, and its own. */
+export function initialMetadataOf({ metadata }: PublishOptions, parent: Parent | undefined): Metadata {
+  const ownMetadata = Metadata.from(metadata);
+  return parent === undefined ? ownMetadata : parent.forwarded.without(FENCE).with(ownMetadata);
 }
 
 /** Validates and encodes an event in the state in which it was passed, even if the caller changes the object later. */
-export class PassedEvent extends PassedValue<EncodedEvent> {
-  readonly #encoding: EventEncoding;
+export class PreparedEvent extends PassedValue<EncodedEvent> {
+  readonly settings: EventSettings;
   /** Whether the last encoding has left out keys that the schema does not declare. */
   #hasLeftOutKeys = false;
 
-  constructor(event: unknown, encoding: EventEncoding) {
+  constructor(event: unknown, settings: EventSettings) {
     super(event);
-    this.#encoding = encoding;
+    this.settings = settings;
   }
 
   /**
@@ -66,8 +92,8 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
    * @throws {MuonError} `invalid_argument`, if the event does not match the schema, or cannot be encoded.
    */
   check(): Promise<unknown> | undefined {
-    const { name, schema } = this.#encoding.topic;
-    if (schema === undefined || this.#encoding.form?.tombstone) return undefined;
+    const { name, schema } = this.settings.topic;
+    if (schema === undefined || this.settings.form?.tombstone) return undefined;
     const event = this.current();
     // Skip the schema for a protobuf message, whose fields the encoder checks. The schema would also check keys that
     // are not sent.
@@ -91,9 +117,9 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected encode(): EncodedEvent {
-    const { topic: { name, schema }, codecs, form, isExternal } = this.#encoding;
+    const { topic: { name, schema }, codecs, form, isExternal } = this.settings;
     const topic = { name, schema };
-    const contentType = this.#encoding.contentType ?? (form?.headers && contentTypeOf(form.headers));
+    const contentType = this.settings.contentType ?? (form?.headers && contentTypeOf(form.headers));
     if (form?.tombstone) return { header: { [TOMBSTONE_HEADER]: "true" }, body: new Uint8Array(0) };
     if (form?.raw) {
       const { body } = encodeAs(BYTES_CONTENT_TYPE, this.value, codecs, { name });
@@ -109,7 +135,7 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected decode({ header, body }: EncodedEvent): unknown {
-    const { topic, codecs, form } = this.#encoding;
+    const { topic, codecs, form } = this.settings;
     if (form?.raw) return body.slice();
     return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
   }
@@ -119,7 +145,7 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
    * text, which every subscriber would refuse.
    */
   #checkEncoded(schema: AnySchema, parsed: unknown): Promise<unknown> | undefined {
-    const { topic: { name }, form } = this.#encoding;
+    const { topic: { name }, form } = this.settings;
     if (form?.raw || typeOf(schema) !== undefined) return undefined;
     if (declaredShapeOf(schema) === undefined && isPartOf(parsed, this.current())) {
       this.value = parsed;
