@@ -614,6 +614,45 @@ describe("interceptors of calls", () => {
     await assert.rejects(Promise.resolve(torn.call()), { status: "failed_precondition" });
   });
 
+  test("an interceptor that has responded by itself can call next in the background, with retries", async () => {
+    const refreshed = Promise.withResolvers<unknown>();
+    const turn = Promise.withResolvers<void>();
+    const stale: Interceptor = (next) => (invocation) => {
+      refreshed.resolve(turn.promise.then(() => next(invocation)));
+      return { stale: true };
+    };
+    const bench = new Bench({ a: fails(draining), b: answers }, { interceptors: [stale] });
+    assert.deepEqual(await bench.call(), { stale: true });
+    turn.resolve();
+    assert.deepEqual(await refreshed.promise, { ok: true });
+    assert.deepEqual(bench.picks, ["a", "b"]);
+  });
+
+  test("a canceled call counts as one failure, although an interceptor returns its stream later", async () => {
+    const trailer = Promise.withResolvers<Metadata>();
+    const stream: ClientStream = {
+      send: () => undefined,
+      end() {},
+      cancel: trailer.reject,
+      header: Promise.resolve(Metadata.EMPTY),
+      streaming: Promise.resolve(true),
+      trailer: trailer.promise,
+      messages: (async function* () {})(),
+    };
+    const canceling: Interceptor = (next) => async (invocation) => {
+      const output = await next(invocation);
+      call.cancel();
+      return output;
+    };
+    const bench = new Bench({ a: (_head, sink) => sink.reply(undefined, Metadata.EMPTY, stream) }, {
+      interceptors: [canceling],
+    });
+    const call = bench.call();
+    await assert.rejects(Promise.resolve(call), { status: "canceled" });
+    await bench.clock.advance(10);
+    assert.deepEqual([...bench.client.stats].map(({ errors }) => errors), [1]);
+  });
+
   test("an interceptor can return its own response, and change the metadata that is sent", async () => {
     const cached: Interceptor = () => () => ({ cached: true });
     assert.deepEqual(await new Bench({}, { interceptors: [cached] }).call(), { cached: true });

@@ -24,11 +24,6 @@ export interface Answers extends AsyncIterable<unknown> {
 
 const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined });
 
-const PENDING = 0;
-const VALUE = 1;
-const STREAM = 2;
-const FAILED = 3;
-
 type Resolve = (value: never) => void;
 type Reject = (error: unknown) => void;
 
@@ -52,7 +47,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   readonly #resolve: Resolve;
   readonly #reject: Reject;
   readonly #unobserved: (call: PendingCall<unknown>, error: MuonError) => void;
-  #state: 0 | 1 | 2 | 3 = PENDING;
+  #isSettled = false;
   #observed = false;
   #iterated = false;
   #header: Metadata = Metadata.EMPTY;
@@ -98,9 +93,9 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
     return this.#iterated;
   }
 
-  /** Whether the call has ended or its response stream has begun. */
+  /** Whether the promise has its value, its stream or its error. */
   get settled(): boolean {
-    return this.#state !== PENDING;
+    return this.#isSettled;
   }
 
   /** The call's `traceparent`, if it is known. */
@@ -115,8 +110,8 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
 
   /** Resolves the call with one value. */
   succeed(value: unknown, trailer: Metadata, header: Metadata = Metadata.EMPTY): void {
-    if (this.#state !== PENDING) return;
-    this.#state = VALUE;
+    if (this.#isSettled) return;
+    this.#isSettled = true;
     this.#header = header;
     this.#trailer = trailer;
     this.#span?.end();
@@ -125,8 +120,8 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
 
   /** Resolves the call with a stream. */
   stream(answers: Answers): void {
-    if (this.#state !== PENDING) return answers.cancel(canceled());
-    this.#state = STREAM;
+    if (this.#isSettled) return answers.cancel(canceled());
+    this.#isSettled = true;
     this.#stream = new AnswerStream(answers);
     const span = this.#span;
     if (span !== undefined) {
@@ -141,8 +136,8 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
    * @param callers `await` adds the code that awaits the call to the error's stack. @default {the stack is not changed}
    */
   fail(error: MuonError, callers?: "await"): void {
-    if (this.#state !== PENDING) return;
-    this.#state = FAILED;
+    if (this.#isSettled) return;
+    this.#isSettled = true;
     this.#span?.end(error);
     ofCall(error);
     if (callers === undefined) {
@@ -185,7 +180,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   cancel(reason?: unknown): void {
     this.#observed = true;
     if (this.#stream !== undefined) return this.#stream.cancel(reason);
-    if (this.#state !== PENDING) return;
+    if (this.#isSettled) return;
     const error = canceled(reason);
     this.#handle?.cancel(error);
     this.fail(error);

@@ -23,6 +23,7 @@ import type {
 import { isPromise, untilAborted } from "../../base/util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
 import { type CallEncoding, encodingOf } from "./call_encoding.ts";
+import type { CallLifetime } from "./call_lifetime.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { withGrpcAdvice } from "./dial_errors.ts";
@@ -36,30 +37,26 @@ import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
 import { uploadItems, uploadMarshal } from "./upload.ts";
 
-/** The call that an {@link Attempt} belongs to. */
+/** The call that an {@link Attempt} belongs to. The attempt reads the call's state, and reports what happens. */
 export interface AttemptedCall {
   /** The input of the call. Interceptors can replace the input before it is sent. */
   readonly passed: PassedInput;
-  /** The metadata of the call. The attempt adds the trace context to it. */
-  metadata: Metadata;
+  /** The metadata of the call. */
+  readonly metadata: Metadata;
   /** Ids of the nodes on which the call has failed. */
   readonly tried: readonly string[] | undefined;
-  /** The deadline of the call, in ms on the monotonic clock. */
-  readonly deadline: number | undefined;
-  /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
-  readonly hasDeadlineTimer: boolean;
-  /** Whether the deadline is only that of muon's default timeout, which ends once a node has accepted a stream. */
-  readonly hasDefaultTimeout: boolean;
-  /** Makes the call use its own timer for its deadline. */
-  watchDeadline(): void;
-  /** Aborted when the call ends early. */
-  readonly signal: AbortSignal;
+  /** The deadline of the call. */
+  readonly life: CallLifetime;
+  /** Aborted when the call ends early, or when the earlier attempt that stayed open has responded. */
+  readonly attemptSignal: AbortSignal;
   /** Why the call ended early, if it did. */
   readonly ended: MuonError | undefined;
   /** Whether the call would be retried if its connection broke now. */
   readonly mayRunAgain: boolean;
   /** The earlier attempt that stayed open at a busy node when the call moved to another node, if there is one. */
   readonly movedFrom: Attempt | undefined;
+  /** Adds a trace context to the call's metadata, unless it has one. */
+  addTrace(trace: Traced): void;
   /**
    * Called just before the current attempt is reported as failed although it stays open at its node. `response` settles
    * if that node still responds.
@@ -100,13 +97,6 @@ export class Attempt implements ReplySink, CalledMethod {
   header: Metadata = Metadata.EMPTY;
   /** The trailer of a single response. */
   trailer: Metadata = Metadata.EMPTY;
-  /**
-   * Whether the input is a stream and sending it has begun. A stream can be read only once, so the call cannot be
-   * retried.
-   */
-  inputUsed = false;
-  /** Whether the input stream is still being sent. */
-  isSendingInput = false;
   /** When the response arrived, in ms on the monotonic clock. */
   answered: number | undefined = undefined;
   /** Whether the attempt was abandoned because its connection was silent. */
@@ -119,15 +109,12 @@ export class Attempt implements ReplySink, CalledMethod {
   /** The selector's choice of the node. It receives the outcome of the attempt once, and is then cleared. */
   #nodePick: NodePick | undefined;
   #encoding: CallEncoding | undefined = undefined;
-  /**
-   * The credentials for this node. They are stored apart from the call's metadata, so that a retry does not send them
-   * to another node.
-   */
-  #credentials: Metadata | undefined = undefined;
   #callHandle: CallHandle | undefined = undefined;
   /** The connection of a stream that was sent without its default timeout. */
   #untimedConnection: Connection | undefined = undefined;
   #inputStream: ClientStream | undefined = undefined;
+  /** How far an input that is a stream has been sent. */
+  #inputState: "unread" | "sending" | "sent" = "unread";
   /** Removes this attempt from the count of calls that wait for a response on a crowded connection. */
   #removeFromPendingCount: ((error?: MuonError) => void) | undefined = undefined;
   /**
@@ -153,11 +140,11 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   get deadline(): number | undefined {
-    return this.#untimedConnection === undefined ? this.#call.deadline : this.#plan.parent?.deadline;
+    return this.#untimedConnection === undefined ? this.#call.life.deadline : this.#plan.parent?.deadline;
   }
 
   get timed(): boolean {
-    return this.#call.hasDeadlineTimer;
+    return this.#call.life.watched;
   }
 
   get trace(): Traced | undefined {
@@ -179,6 +166,19 @@ export class Attempt implements ReplySink, CalledMethod {
   /** Whether the input is a stream, or has an upload. */
   get sendsStream(): boolean {
     return this.route.upload !== undefined || this.#call.passed.isStream;
+  }
+
+  /**
+   * Whether the input is a stream and sending it has begun. A stream can be read only once, so the call cannot be
+   * retried.
+   */
+  get inputUsed(): boolean {
+    return this.#inputState !== "unread";
+  }
+
+  /** Whether the input stream is still being sent. */
+  get isSendingInput(): boolean {
+    return this.#inputState === "sending";
   }
 
   /** Whether the attempt is a stream that its node has accepted, so that the default timeout no longer applies. */
@@ -219,13 +219,13 @@ export class Attempt implements ReplySink, CalledMethod {
   /** Sends the input and returns the response. Connects to the node first, if necessary. */
   async run(): Promise<unknown> {
     const call = this.#call;
-    let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
+    let connection = this.connection ?? await untilAborted(this.#connect(), call.attemptSignal);
     for (let isReady = this.isReady(connection); !isReady; isReady = this.#completeRoute(connection)) {
       this.#throwIfSilent(connection);
       const waitingCalls = this.#plan.client.methods.waitingCallsAt(connection)!;
       waitingCalls.waitingCallCount++;
       try {
-        await untilAborted(waitingCalls.allResponded, call.signal);
+        await untilAborted(waitingCalls.allResponded, call.attemptSignal);
       } finally {
         // There must be no `await` between this decrement and sending the call. Otherwise a newer call could overtake
         // this call.
@@ -233,11 +233,13 @@ export class Attempt implements ReplySink, CalledMethod {
       }
     }
     const { options, target: { service } } = this.#plan;
+    // Credentials stay out of the call's metadata, so that a retry does not send them to another node.
+    let credentials: Metadata | undefined;
     if (options?.credentials !== undefined) {
       const pendingCredentials = Promise.resolve(
         options.credentials({ service, address: this.#peer.address }),
       );
-      this.#credentials = Metadata.from(await untilAborted(pendingCredentials, call.signal));
+      credentials = Metadata.from(await untilAborted(pendingCredentials, call.attemptSignal));
     }
     // Choose the connection again, because other calls may have filled it while this call waited. There is no `await`
     // between the final choice and sending the call.
@@ -247,10 +249,11 @@ export class Attempt implements ReplySink, CalledMethod {
       if (openConnection !== undefined) break;
     }
     if (call.ended !== undefined) throw call.ended;
-    const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
-    if (this.sendsStream) return await this.#sendInputStream(connection, timeout);
+    const { deadline } = call.life;
+    const timeout = deadline === undefined ? Infinity : Math.ceil(deadline - this.#now());
+    if (this.sendsStream) return await this.#sendInputStream(connection, timeout, credentials);
     this.#response = Promise.withResolvers();
-    this.send(connection, timeout);
+    this.send(connection, timeout, credentials);
     return await this.#response.promise;
   }
 
@@ -260,8 +263,8 @@ export class Attempt implements ReplySink, CalledMethod {
    *
    * @param timeout Time until the call's deadline, in ms.
    */
-  send(connection: Connection, timeout: number): void {
-    const requestHeader = this.#createRequestHeader(connection, timeout);
+  send(connection: Connection, timeout: number, credentials?: Metadata): void {
+    const requestHeader = this.#createRequestHeader(connection, timeout, credentials);
     const input = this.#call.passed.bytesFor(this.#encoding!);
     this.#removeFromPendingCount?.();
     this.#removeFromPendingCount = isCrowded(connection)
@@ -371,7 +374,7 @@ export class Attempt implements ReplySink, CalledMethod {
 
   #connect(): Promise<Connection> {
     const { connections } = this.#plan.client;
-    const { signal } = this.#call;
+    const signal = this.#call.attemptSignal;
     if (isNear(this.#nodePick)) return this.#nodePick.connection();
     const pendingConnection = connections.connect(this.#peer, {
       name: this.#transportName,
@@ -420,7 +423,7 @@ export class Attempt implements ReplySink, CalledMethod {
     }
   }
 
-  #createRequestHeader(connection: Connection, timeout: number): RequestHeader {
+  #createRequestHeader(connection: Connection, timeout: number, credentials?: Metadata): RequestHeader {
     const { client, options, target } = this.#plan;
     const call = this.#call;
     if (timeout <= 0) {
@@ -430,16 +433,16 @@ export class Attempt implements ReplySink, CalledMethod {
       });
     }
     this.#throwIfSilent(connection);
-    if (call.hasDefaultTimeout && this.streams && connection.hasAccepted !== undefined) {
+    if (call.life.hasDefaultTimeout && this.streams && connection.hasAccepted !== undefined) {
       // The node gets only the deadline of the handler that makes the call, because it must not end the stream itself.
       this.#untimedConnection = connection;
       timeout = Math.max(1, Math.ceil((this.#plan.parent?.deadline ?? Infinity) - this.#now()));
-      call.watchDeadline();
+      call.life.watch();
     }
     const { contentType } = this.#encoding = encodingOf(this.#plan, connection);
     this.isGrpc = connection.isGrpc === true;
     this.#plan.span?.sending(this.isGrpc, this.route.endpoint);
-    if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
+    if (connection.derivesTrace !== true) call.addTrace(client.traces);
     // If the connection derives the trace context itself, leave it out of the metadata. Calls of different traces can
     // then share one request header.
     const omitsTrace = connection.derivesTrace === true && !this.sendsStream;
@@ -447,20 +450,20 @@ export class Attempt implements ReplySink, CalledMethod {
     return target.head(this.route, {
       contentType,
       timeout: timeout === Infinity ? 0 : timeout,
-      metadata: this.#credentials?.with(metadata) ?? metadata,
+      metadata: credentials?.with(metadata) ?? metadata,
       namespaces: client.namespacesFor(this.node),
     }, options);
   }
 
   /** Sends a stream of inputs and returns the response. */
-  async #sendInputStream(connection: Connection, timeout: number): Promise<unknown> {
+  async #sendInputStream(connection: Connection, timeout: number, credentials?: Metadata): Promise<unknown> {
     const { upload } = this.route;
     const value = this.#call.passed.current();
     const input = upload === undefined ? value as AsyncIterable<unknown> : uploadItems(value, upload.field);
-    const requestHeader = this.#createRequestHeader(connection, timeout);
-    const exchange = this.#inputStream = connection.open(requestHeader, this.#call.signal);
+    const requestHeader = this.#createRequestHeader(connection, timeout, credentials);
+    const exchange = this.#inputStream = connection.open(requestHeader, this.#call.attemptSignal);
     if (exchange.started !== undefined) await exchange.started;
-    this.inputUsed = this.isSendingInput = true;
+    this.#inputState = "sending";
     let inputError: MuonError | undefined;
     void pump(input, {
       exchange,
@@ -470,7 +473,7 @@ export class Attempt implements ReplySink, CalledMethod {
         inputError = MuonError.from(error, { status: "canceled", id: "muon.client" });
         exchange.cancel(inputError);
       },
-      ended: () => this.isSendingInput = false,
+      ended: () => this.#inputState = "sent",
     });
     try {
       const streaming = await exchange.streaming;
@@ -525,7 +528,7 @@ export class Attempt implements ReplySink, CalledMethod {
    */
   #storeTraceparent(sent: { readonly traceparent?: string | undefined } | undefined): void {
     const traceparent = sent?.traceparent;
-    if (traceparent !== undefined) this.#call.metadata = this.#call.metadata.traced({ traceparent });
+    if (traceparent !== undefined) this.#call.addTrace({ traceparent });
   }
 
   #now(): number {

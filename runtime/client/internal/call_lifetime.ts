@@ -1,5 +1,5 @@
 /**
- * Ends a call early: at its deadline, when a signal is aborted, or when the caller cancels it.
+ * Tells a call when to end early: at its deadline, when a signal is aborted, or when the client shuts down.
  *
  * @module
  */
@@ -11,6 +11,7 @@ import { WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { CallPlan } from "./client_core.ts";
 import { canceled } from "../pending_call.ts";
 import { SignalCalls } from "./signal_calls.ts";
+import type { Route } from "./target.ts";
 
 /** The call that a {@link CallLifetime} ends. */
 export interface EndableCall {
@@ -32,11 +33,12 @@ export class CallLifetime extends WheelTimer {
   deadline: number | undefined = undefined;
   /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   watched = false;
-  /** Why the call ended early, if it did. */
-  error: MuonError | undefined = undefined;
+  /** Whether the deadline is only that of muon's default timeout, which ends once a node has accepted a stream. */
+  hasDefaultTimeout = false;
   readonly #call: EndableCall;
   readonly #plan: CallPlan;
-  #controller: AbortController | undefined = undefined;
+  /** Whether the call uses the default timeout only because no node has declared the endpoint's options yet. */
+  #hasProvisionalTimeout = false;
 
   constructor(call: EndableCall, plan: CallPlan) {
     super();
@@ -45,20 +47,50 @@ export class CallLifetime extends WheelTimer {
     this.#plan = plan;
   }
 
-  /** Aborted when the call ends early. */
-  get signal(): AbortSignal {
-    if (this.#controller === undefined) {
-      this.#controller = new AbortController();
-      if (this.error !== undefined) this.#controller.abort(this.error);
+  /**
+   * Sets the call's timeout. It comes from the call's options if they have one, otherwise from the endpoint's
+   * definition, otherwise from the policy.
+   */
+  limit(endpoint: string, definedTimeout?: number): void {
+    const { client: { policy }, options, parent, target } = this.#plan;
+    const ownTimeout = options?.totalTimeout ?? options?.timeout ?? definedTimeout;
+    const isDefault = ownTimeout === undefined && policy.hasDefaultTimeout === true;
+    // The deadline of the method that makes this call replaces muon's default timeout.
+    const inheritsDeadline = isDefault && parent?.deadline !== undefined &&
+      parent.invocation?.kind !== "event";
+    this.hasDefaultTimeout = isDefault && !inheritsDeadline;
+    this.#setTimeout(
+      inheritsDeadline ? Infinity : ownTimeout ?? policy.call(target.service, endpoint).timeout,
+    );
+  }
+
+  /** Sets the timeout by the route of the first attempt. */
+  limitByFirstRoute({ endpoint, timeout, provisional = false }: Route): void {
+    this.limit(endpoint, timeout);
+    this.#hasProvisionalTimeout = provisional;
+  }
+
+  /** Corrects a provisional timeout, after a node has declared the endpoint's options or has failed to. */
+  limitByResolvedRoute({ endpoint, timeout, listed }: Route): void {
+    if (this.#hasProvisionalTimeout && (timeout !== undefined || endpoint !== this.#plan.target.endpoint)) {
+      this.limit(endpoint, timeout);
     }
-    return this.#controller.signal;
+    if (listed) this.#hasProvisionalTimeout = false;
+  }
+
+  /** Removes the default timeout, for a stream that its node has accepted. Returns whether the call now has more time. */
+  liftDefaultTimeout(): boolean {
+    if (!this.hasDefaultTimeout) return false;
+    this.hasDefaultTimeout = false;
+    this.#setTimeout(Infinity);
+    return this.left(this.#plan.client.system.clock.now()) > 0;
   }
 
   /**
    * Sets the timeout, in ms from the beginning of the call. If a handler makes this call, the timeout is capped at that
    * handler's deadline.
    */
-  limit(timeout: number): void {
+  #setTimeout(timeout: number): void {
     const parentDeadline = this.#plan.parent?.deadline;
     if (parentDeadline !== undefined) timeout = Math.min(timeout, Math.ceil(parentDeadline - this.began));
     if (timeout === this.timeout) return;
@@ -72,6 +104,23 @@ export class CallLifetime extends WheelTimer {
     if (this.deadline === undefined) return Infinity;
     // If no time has passed, return exactly the full timeout, so that the next call can reuse the request header.
     return now === this.began ? this.timeout : Math.ceil(this.deadline - now);
+  }
+
+  /** Says what may have used up the call's time during an attempt, if its time is over. */
+  whyLate(attempt: { readonly route: Route; readonly isSendingInput: boolean }): string | undefined {
+    const { route: { kind }, isSendingInput } = attempt;
+    const { client, options, pending } = this.#plan;
+    if (this.left(client.system.clock.now()) > 0) return undefined;
+    if (isSendingInput) {
+      return "the input was still being sent, and the timeout includes the time for that: raise the option timeout";
+    }
+    if (kind === "server" || kind === "bidi") {
+      return "a stream whose first item may be late needs the option timeout on its method or its call, as timeout: Infinity";
+    }
+    // Tools read plain methods in a loop, too, so this text must fit both.
+    return kind === undefined && pending.iterated && options?.timeout === undefined
+      ? "if the method needs longer for its first value, raise the option timeout"
+      : undefined;
   }
 
   /** Starts a timer that ends the call at its deadline, even while the call waits for something other than the response. */
@@ -99,7 +148,7 @@ export class CallLifetime extends WheelTimer {
 
   /** Registers an endless call, so that the client's shutdown ends it. Such a call would never end by itself. */
   endAtStop(): void {
-    if (this.error === undefined) this.#plan.client.endless.add(this.#call);
+    this.#plan.client.endless.add(this.#call);
   }
 
   /** Stops the deadline timer. Call it when the response has begun, because the deadline then no longer applies. */
@@ -114,14 +163,6 @@ export class CallLifetime extends WheelTimer {
     if (endless.size > 0) endless.delete(this.#call);
     if (options?.signal !== undefined) SignalCalls.of(options.signal).delete(this);
     parent?.calls?.delete(this);
-  }
-
-  /** Records why the call ends early, and aborts its signal. Returns `false` if a reason is already recorded. */
-  abort(error: MuonError): boolean {
-    if (this.error !== undefined) return false;
-    this.error = error;
-    this.#controller?.abort(error);
-    return true;
   }
 
   /** Called by the timer wheel at the deadline. */

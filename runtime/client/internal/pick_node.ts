@@ -44,7 +44,10 @@ export function tryPickNode(plan: CallPlan, tried: TriedNodeIds): Pick | undefin
 export async function waitAndPickNode(
   plan: CallPlan,
   tried: TriedNodeIds,
-  { signal, deadline }: { readonly signal: AbortSignal; readonly deadline: number | undefined },
+  { attemptSignal: signal, deadline }: {
+    readonly attemptSignal: AbortSignal;
+    readonly deadline: number | undefined;
+  },
 ): Promise<Pick> {
   if (plan.options?.address !== undefined) {
     return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);

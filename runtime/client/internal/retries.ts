@@ -4,8 +4,7 @@
  * @module
  */
 
-import { type Attempt, isMisdirected, type MuonError } from "../../base/model/errors.ts";
-import type { Node } from "../../base/model/record/record.ts";
+import { isMisdirected, type MuonError } from "../../base/model/errors.ts";
 
 /**
  * Whether a failed call may be retried. It may if it certainly did not run, or if the endpoint is idempotent and the
@@ -64,28 +63,6 @@ function isUnavailableInGrpc({ status, id }: MuonError): boolean {
  */
 export function usesBudget(error: MuonError): boolean {
   return !error.notProcessed || error.status === "resource_exhausted";
-}
-
-/** The attempts of a call that have failed. */
-export class FailedAttempts {
-  /** Ids of the nodes, for the selector. */
-  readonly nodes: string[] = [];
-  /** The attempts, for the call's error. */
-  readonly attempts: Attempt[] = [];
-  /** Retries that count towards the policy's limit. */
-  retries = 0;
-  /** Error of an attempt that may have run, and was repeated only because the call has an idempotency key. */
-  doubt: MuonError | undefined = undefined;
-  /** The 404 of a program behind the sidecar, whose handler may have run. */
-  notFound: MuonError | undefined = undefined;
-
-  /** Adds an attempt. Returns whether it is the first that failed on this node. */
-  add(node: Node, error: MuonError): boolean {
-    const first = !this.nodes.includes(node.id);
-    this.nodes.push(node.id);
-    this.attempts.push({ node: node.id, address: node.address, error: `[${error.status}] ${error.detail}` });
-    return first;
-  }
 }
 
 /** Share of an endpoint's calls that may be retried. */
