@@ -23,6 +23,6 @@ export { MAX_STUCK_METHODS } from "./muon_v1/abandoned.ts";
 export { abortError, STOPPED } from "./muon_v1/errors.ts";
 export { tlsFor } from "./internal/node_tls.ts";
 export { withProtobufDetails } from "./internal/protobuf_details.ts";
-export { extraRoom, RequestRoom, SHARED_REQUESTS } from "./internal/request_room.ts";
+export { extraRoom, RequestRoom, SHARED_REQUESTS, SocketlessConnection } from "./internal/open_requests.ts";
 export { SilentTimeouts } from "./internal/silent_timeouts.ts";
 export { speaksOf } from "./internal/speaks.ts";

@@ -10,7 +10,7 @@ import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { rejected } from "../../../runtime/base/util/lazy_promise.ts";
 import type { TimerWheel } from "../../../runtime/base/util/timer_wheel.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
-import type { RequestRoom } from "../../../runtime/transport/driver.ts";
+import { type RequestRoom, SocketlessConnection } from "../../../runtime/transport/driver.ts";
 import type {
   CallHandle,
   ClientStream,
@@ -18,7 +18,6 @@ import type {
   ReplySink,
   RequestHeader,
 } from "../../../runtime/transport/transport.ts";
-import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { unimplementedStream } from "./inbound.ts";
 import { OutboundCall, type OutboundHost, type OutboundOptions } from "./outbound.ts";
 
@@ -40,42 +39,22 @@ export interface MucpConnectionOptions extends OutboundOptions {
  * Calls to one node. `fetch` manages the TCP connections, and uses one for each running call. This connection closes on
  * request, or when nothing responds at the node's address.
  */
-export class MucpConnection implements Connection, OutboundHost {
+export class MucpConnection extends SocketlessConnection<OutboundCall> implements Connection, OutboundHost {
   readonly contentType = "application/json";
   readonly peer: Peer;
-  readonly closed: Promise<MuonError | undefined>;
   readonly options: MucpConnectionOptions;
-  readonly #calls = new Set<OutboundCall>();
-  readonly #close: (why: MuonError | undefined) => void;
-  #accepting = true;
-  #unreachable: MuonError | undefined;
 
   constructor(options: MucpConnectionOptions) {
+    super(options.room);
     this.options = options;
     this.peer = options.peer;
-    const { promise, resolve } = Promise.withResolvers<MuonError | undefined>();
-    this.closed = promise;
-    this.#close = resolve;
-  }
-
-  get inflight(): number {
-    return this.#calls.size;
-  }
-
-  get load(): number {
-    return this.options.room.load;
-  }
-
-  get accepting(): boolean {
-    return this.#accepting;
   }
 
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
     const { clock, wheel, ids } = this.options;
     const call = new OutboundCall(this, head, sink);
-    this.#calls.add(call);
-    this.options.room.open++;
-    if (!this.#accepting) {
+    this.addCall(call);
+    if (!this.accepting) {
       void Promise.resolve().then(() => call.fail(this.#closedError()));
       return call;
     }
@@ -86,7 +65,7 @@ export class MucpConnection implements Connection, OutboundHost {
 
   open(head: RequestHeader): ClientStream {
     return new RefusedStream(
-      this.#accepting
+      this.accepting
         ? unimplementedStream(head.endpoint).at({ service: head.service, endpoint: head.endpoint })
         : this.#closedError(),
     );
@@ -94,27 +73,12 @@ export class MucpConnection implements Connection, OutboundHost {
 
   leave(call: OutboundCall, unreachable: MuonError | undefined): void {
     this.options.wheel.cancel(call);
-    if (this.#calls.delete(call)) this.options.room.open--;
-    if (unreachable !== undefined) {
-      this.#accepting = false;
-      this.#unreachable = unreachable;
-    }
-    if (!this.#accepting && this.#calls.size === 0) this.#close(this.#unreachable);
+    if (unreachable !== undefined) this.stopAccepting(unreachable);
+    this.removeCall(call);
   }
 
-  async drain(signal?: AbortSignal): Promise<void> {
-    this.#accepting = false;
-    if (this.#calls.size === 0) this.#close(undefined);
-    else await untilAborted(this.closed, signal).catch(() => {});
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    this.#accepting = false;
-    for (const call of [...this.#calls]) {
-      call.fail(new MuonError("unavailable", "the connection was closed", { id: "muon.mucp" }));
-    }
-    this.#close(undefined);
-    return Promise.resolve();
+  protected abortCall(call: OutboundCall): void {
+    call.fail(new MuonError("unavailable", "the connection was closed", { id: "muon.mucp" }));
   }
 
   #closedError(): MuonError {

@@ -11,11 +11,9 @@ import { neverConnected, whyFetchFailed } from "../../base/http/fetch.ts";
 import type { Peer } from "../../base/http/host.ts";
 import type { Limits } from "../../base/model/policy.ts";
 import { headersRefusal } from "../internal/metadata_limit.ts";
-import { LazyPromise } from "../../base/util/lazy_promise.ts";
-import type { RequestRoom } from "../internal/request_room.ts";
+import { type RequestRoom, SocketlessConnection } from "../internal/open_requests.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../internal/silent_timeouts.ts";
-import { untilAborted } from "../../base/util/async.ts";
 import { ERROR_BODY, errorOfBody, unprocessed } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
@@ -47,24 +45,20 @@ export interface HttpConnectionContext {
 const IDLE = 30_000;
 
 /** A {@link Connection} over HTTP requests. Only the side that dialled can make calls. */
-export class HttpConnection implements Connection, OutboundHost {
+export class HttpConnection extends SocketlessConnection<Outbound> implements Connection, OutboundHost {
   readonly peer: Peer;
   readonly contentType?: string;
   readonly protocol: StreamProtocol;
   readonly hasSidecar: boolean;
   readonly #context: HttpConnectionContext;
   readonly #base: string;
-  readonly #calls = new Set<Outbound>();
   readonly #timeouts = new SilentTimeouts();
-  readonly #closed = new LazyPromise<MuonError | undefined>();
   /** Largest message that the server accepts, in bytes; `undefined` if it did not say. */
   readonly #maxMessage: number | undefined;
   /** Most metadata that the server accepts, in bytes. If it did not say, the limit of this process applies. */
   readonly #maxMetadata: number;
   /** When the last call ended, on the wall clock, which continues while the machine sleeps. */
   #used: number;
-  #accepting = true;
-  #why: MuonError | undefined;
 
   /** @param other What the server said about itself. Only muon's servers tell their limits. */
   constructor(
@@ -78,6 +72,7 @@ export class HttpConnection implements Connection, OutboundHost {
       readonly maxMetadata?: number | undefined;
     },
   ) {
+    super(context.room);
     this.#context = context;
     this.#used = context.clock.wall();
     this.peer = other.peer;
@@ -139,26 +134,12 @@ export class HttpConnection implements Connection, OutboundHost {
     });
   }
 
-  get inflight(): number {
-    return this.#calls.size;
-  }
-
-  get load(): number {
-    return this.#context.room?.load ?? 0;
-  }
-
   /**
    * False after a long time without calls. The client then dials again, so that no call is lost on a broken connection.
    */
-  get accepting(): boolean {
-    if (this.#accepting && this.#calls.size === 0 && this.#context.clock.wall() - this.#used > IDLE) {
-      this.#stop(undefined);
-    }
-    return this.#accepting;
-  }
-
-  get closed(): Promise<MuonError | undefined> {
-    return this.#closed.promise;
+  override get accepting(): boolean {
+    if (this.inflight === 0 && this.#context.clock.wall() - this.#used > IDLE) this.stopAccepting();
+    return super.accepting;
   }
 
   get clock(): Clock {
@@ -175,7 +156,7 @@ export class HttpConnection implements Connection, OutboundHost {
 
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
     const call = new UnaryCall(this, { head, sink });
-    this.#add(call);
+    this.addCall(call);
     const refusal = this.#refusal(head, this.protocol === GRPC_WEB) ?? this.refusedSize(body.length);
     if (refusal === undefined) call.start(body);
     else void Promise.resolve().then(() => call.stop(refusal.at(this.where(head))));
@@ -184,7 +165,7 @@ export class HttpConnection implements Connection, OutboundHost {
 
   open(head: RequestHeader, signal?: AbortSignal): ClientStream {
     const call = new HttpStream(this, head);
-    this.#add(call);
+    this.addCall(call);
     const refusal = this.#refusal(head, true);
     if (refusal !== undefined) call.stop(refusal.at(this.where(head)));
     else call.start(signal);
@@ -219,7 +200,7 @@ export class HttpConnection implements Connection, OutboundHost {
 
   lost(cause: unknown, head: RequestHeader): MuonError {
     const error = unreachable(cause, { where: this.where(head), notProcessed: neverConnected(cause) });
-    this.#stop(error);
+    this.stopAccepting(error);
     return error;
   }
 
@@ -228,59 +209,34 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 
   timedOut({ timeout }: RequestHeader): void {
-    if (!this.#accepting || !this.#timeouts.timedOut(timeout, this.clock.now())) return;
+    if (!this.accepting || !this.#timeouts.timedOut(timeout, this.clock.now())) return;
     this.#context.dropIdleConnections?.(this.#base);
-    this.#stop(undefined);
+    this.stopAccepting();
   }
 
   failed(error: MuonError): void {
-    if (error.status === "unavailable" && error.notProcessed) this.#stop(error);
+    if (error.status === "unavailable" && error.notProcessed) this.stopAccepting(error);
   }
 
   leave(call: Outbound): void {
-    this.#delete(call);
     this.#used = this.#context.clock.wall();
-    this.#settle();
+    this.removeCall(call);
   }
 
   replace(call: Outbound, by: Outbound): void {
-    this.#delete(call);
-    this.#add(by);
+    // Add first, because a draining connection closes as soon as it has no call.
+    this.addCall(by);
+    this.removeCall(call);
   }
 
-  #add(call: Outbound): void {
-    const { room } = this.#context;
-    this.#calls.add(call);
-    if (room !== undefined) room.open++;
-  }
-
-  #delete(call: Outbound): void {
-    const { room } = this.#context;
-    if (this.#calls.delete(call) && room !== undefined) room.open--;
-  }
-
-  async drain(signal?: AbortSignal): Promise<void> {
-    this.#stop(undefined);
-    if (this.#calls.size === 0 || signal?.aborted) return;
-    await untilAborted(this.closed, signal).catch(() => {});
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#stop(undefined);
-    const error = new MuonError(
-      "unavailable",
-      `the connection to ${this.peer.address} was closed by this end`,
-      {
-        id: "muon.http",
-      },
-    );
-    for (const call of [...this.#calls]) call.stop(error.at(this.where(call.head)));
-    await this.closed;
+  protected abortCall(call: Outbound): void {
+    const detail = `the connection to ${this.peer.address} was closed by this end`;
+    call.stop(new MuonError("unavailable", detail, { id: "muon.http" }).at(this.where(call.head)));
   }
 
   #refusal(head: RequestHeader, enveloped: boolean): MuonError | undefined {
-    if (!this.#accepting) {
-      const why = this.#why === undefined ? "it is closed" : this.#why.detail;
+    if (!this.accepting) {
+      const why = this.closeReason?.detail ?? "it is closed";
       return unprocessed("unavailable", `no call is made to ${this.peer.address} any more: ${why}`);
     }
     const { metadata, contentType } = head;
@@ -295,17 +251,6 @@ export class HttpConnection implements Connection, OutboundHost {
     } catch (error) {
       return MuonError.from(error);
     }
-  }
-
-  #stop(why: MuonError | undefined): void {
-    if (this.#accepting) this.#why = why;
-    this.#accepting = false;
-    this.#settle();
-  }
-
-  #settle(): void {
-    if (this.#accepting || this.#calls.size > 0) return;
-    this.#closed.resolve(this.#why);
   }
 }
 

@@ -4,6 +4,8 @@ import { Metadata } from "../../base/model/metadata.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { HttpConnection } from "./connection.ts";
+import type { Outbound } from "./outbound.ts";
+import { CONNECT_STREAM } from "./stream_protocol.ts";
 
 test("a connection that was idle for long takes no call, so that its node is asked anew, also after a sleep", async () => {
   const clock = new VirtualClock();
@@ -37,4 +39,25 @@ test("a connection that was idle for long takes no call, so that its node is ask
   const asleep = await dial();
   clock.jump(30_001);
   assert.equal(asleep.accepting, false);
+});
+
+test("a draining connection stays open while its last call turns into a stream", async () => {
+  const clock = new VirtualClock();
+  const connection = new HttpConnection(
+    { fetch: () => assert.fail(), clock, limits: LIMITS, resends: false },
+    {
+      peer: { address: "127.0.0.1:1" },
+      base: "http://127.0.0.1:1",
+      protocol: CONNECT_STREAM,
+    },
+  );
+  const [call, stream] = [{}, {}] as [Outbound, Outbound];
+  connection.replace(stream, call);
+  let isClosed = false;
+  const drained = connection.drain().then(() => isClosed = true);
+  connection.replace(call, stream);
+  await clock.advance(1);
+  assert.deepEqual([isClosed, connection.inflight], [false, 1]);
+  connection.leave(stream);
+  await drained;
 });

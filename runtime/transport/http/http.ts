@@ -12,7 +12,7 @@ import type { DialTlsOptions, System } from "../../base/system/platform.ts";
 import { type Limits, limitsOf } from "../../base/model/policy.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { authorityUrlOf, tlsFor } from "../internal/node_tls.ts";
-import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../internal/request_room.ts";
+import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../internal/open_requests.ts";
 import type { DialOptions, Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
 import { unprocessed } from "./errors.ts";

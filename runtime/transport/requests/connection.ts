@@ -11,8 +11,8 @@ import type { Clock } from "../../base/system/clock.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
 import type { Peer } from "../../base/http/host.ts";
 import { headersRefusal } from "../internal/metadata_limit.ts";
+import { SocketlessConnection } from "../internal/open_requests.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
-import { untilAborted } from "../../base/util/async.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
 import type { RequestTransport, TransportResponse } from "./request_transport.ts";
 
@@ -32,29 +32,15 @@ export interface RequestConnectionOptions {
  * A {@link Connection} without a socket of its own. It closes when the node is unavailable. The next call then creates
  * a new connection, perhaps to another node.
  */
-export class RequestConnection implements Connection, OutboundHost {
+export class RequestConnection extends SocketlessConnection<OutboundCall>
+  implements Connection, OutboundHost {
   readonly peer: Peer;
-  readonly closed: Promise<MuonError | undefined>;
   readonly #options: RequestConnectionOptions;
-  readonly #calls = new Set<OutboundCall>();
-  readonly #resolveClosed: (reason: MuonError | undefined) => void;
-  #isAccepting = true;
-  #closeReason: MuonError | undefined;
 
   constructor(options: RequestConnectionOptions) {
+    super();
     this.#options = options;
     this.peer = { address: options.node.address };
-    const { promise, resolve } = Promise.withResolvers<MuonError | undefined>();
-    this.closed = promise;
-    this.#resolveClosed = resolve;
-  }
-
-  get inflight(): number {
-    return this.#calls.size;
-  }
-
-  get accepting(): boolean {
-    return this.#isAccepting;
   }
 
   get clock(): Clock {
@@ -75,7 +61,7 @@ export class RequestConnection implements Connection, OutboundHost {
 
   async send(call: OutboundCall): Promise<TransportResponse> {
     const { transport, node, limits } = this.#options;
-    const refusal = this.#isAccepting
+    const refusal = this.accepting
       ? headersRefusal(call.head.metadata, {
         limit: limits.maxMetadata,
         id: "muon.transport",
@@ -103,47 +89,26 @@ export class RequestConnection implements Connection, OutboundHost {
   }
 
   leave(call: OutboundCall, error: MuonError | undefined): void {
-    this.#calls.delete(call);
-    if (error?.status === "unavailable" && this.#isAccepting) this.#stopAccepting(error);
-    else this.#closeIfIdle();
+    if (error?.status === "unavailable") this.stopAccepting(error);
+    this.removeCall(call);
   }
 
-  async drain(signal?: AbortSignal): Promise<void> {
-    this.#stopAccepting(undefined);
-    if (this.#calls.size === 0 || signal?.aborted) return;
-    await untilAborted(this.closed, signal).catch(() => {});
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#stopAccepting(undefined);
-    const error = new MuonError("unavailable", `This side closed the connection to ${this.peer.address}`, {
-      id: "muon.transport",
-    });
-    for (const call of [...this.#calls]) call.cancel(error);
-    await this.closed;
+  protected abortCall(call: OutboundCall): void {
+    const detail = `This side closed the connection to ${this.peer.address}`;
+    call.cancel(new MuonError("unavailable", detail, { id: "muon.transport" }));
   }
 
   #start(call: OutboundCall): OutboundCall {
-    this.#calls.add(call);
+    this.addCall(call);
     void call.start();
     return call;
   }
 
   #closedError(): MuonError {
-    const reason = this.#closeReason === undefined ? "" : `: ${this.#closeReason.detail}`;
+    const reason = this.closeReason === undefined ? "" : `: ${this.closeReason.detail}`;
     return new MuonError("unavailable", `The connection to ${this.peer.address} is closed${reason}`, {
       id: "muon.transport",
       notProcessed: true,
     });
-  }
-
-  #stopAccepting(reason: MuonError | undefined): void {
-    if (this.#isAccepting) this.#closeReason = reason;
-    this.#isAccepting = false;
-    this.#closeIfIdle();
-  }
-
-  #closeIfIdle(): void {
-    if (!this.#isAccepting && this.#calls.size === 0) this.#resolveClosed(this.#closeReason);
   }
 }
