@@ -12,15 +12,18 @@
  *    origin only after a preflight request, which is refused.
  * 4. On an address other than loopback, a request needs a token or a client certificate.
  *
+ * `Cors` compares hosts and origins, as at a public port. Unlike a public port, a guard refuses to be embedded.
+ *
  * @module
  */
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { isLoopback } from "../../runtime/base/system/host_port.ts";
+import { isIpHost } from "../../runtime/base/system/tls_options.ts";
 import { httpStatus, type Status } from "../../mod.ts";
 import { PAGE_HEADERS, withPagePolicy } from "../../web/routing/page_policy.ts";
-import { Cors, pageHeaders } from "../../runtime/base/http/cors.ts";
+import { Cors, isHost, pageHeaders } from "../../runtime/base/http/cors.ts";
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
 
 /** How long a browser retains the cookie with the token, in seconds. */
@@ -156,7 +159,9 @@ export class Guard {
    */
   refuse(request: GuardedRequest): Response | undefined {
     const { method, headers } = request;
-    const host = hostOf(request);
+    const requestHeaders = pageHeaders(request);
+    const hostHeader = requestHeaders.get("host") ?? "";
+    const host = isHost(hostHeader) ? new URL(`http://${hostHeader}`) : undefined;
     if (host === undefined || !this.#isOwnHost(host)) {
       const hostName = host?.hostname ?? "";
       return refusalResponse(
@@ -167,9 +172,7 @@ export class Guard {
           `or allow the name with --${this.#name}_host`,
       );
     }
-    const pageVerdict = this.#checksOrigins
-      ? this.#corsPolicy.pageOf(method, pageHeaders(request))
-      : undefined;
+    const pageVerdict = this.#checksOrigins ? this.#corsPolicy.pageOf(method, requestHeaders) : undefined;
     if ((pageVerdict === "foreign" && !this.#isProxiedPage(headers)) || pageVerdict === "embedding") {
       const pageOrigin = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ??
         "another site";
@@ -241,8 +244,7 @@ export class Guard {
    * address or is listed in `hosts`.
    */
   #isOwnHost({ host, hostname }: URL): boolean {
-    const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
-    if (!this.#isLocal || !isAddress) return this.#servesAnyHost || this.#corsPolicy.isOwnHost(host);
+    if (!this.#isLocal || !isIpHost(hostname)) return this.#servesAnyHost || this.#corsPolicy.isOwnHost(host);
     return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#hostNames.has(hostname);
   }
 
@@ -323,13 +325,6 @@ function signInPage(wasTokenWrong: boolean): string {
 <h1>muon</h1><form><label>Token <input name="token" type="password" required autofocus></label> <button>Sign in</button></form>
 ${wasTokenWrong ? '<p role="alert"><b>That token is wrong.</b></p>' : ""}
 <p>It is in the link that the command has printed, unless you have set it yourself.</p></html>`;
-}
-
-/** Returns the host name and port that a request was sent to. */
-function hostOf({ headers, url }: GuardedRequest): URL | undefined {
-  // Fall back to the URL, because with HTTP/2, Deno provides no `Host` header.
-  const host = headers.get("host") ?? new URL(url).host;
-  return /^[\w.:[\]-]+$/.test(host) ? URL.parse(`http://${host}`) ?? undefined : undefined;
 }
 
 /** Compares secrets in constant time, so that timing reveals nothing about them. */

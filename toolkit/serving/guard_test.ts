@@ -284,3 +284,18 @@ test("an allowed page may embed what the server has, and no other", () => {
     ]
   ) assert.equal(outcome(origins, headers, method), "403 same-origin");
 });
+
+test("the host must be exactly a name or an address, and comes from the URL if there is no header", () => {
+  const guard = new Guard({ name: "api", local: true, hosts: ["10.0.0.1"] });
+  const statusAt = (url, headers = {}) =>
+    guard.refuse({ method: "GET", url, headers: new Headers(headers) })?.status ?? 200;
+  for (const host of ["localhost:1", "127.0.0.2", "[::1]:1", "10.0.0.1"]) {
+    assert.equal(statusAt(`http://${host}/`), 200, host);
+  }
+  for (const host of ["evil.example", "10.0.0.2", "[fe80::1]"]) {
+    assert.equal(statusAt(`http://${host}/`), 403, host);
+  }
+  for (const host of ["", "ada@localhost", "localhost/x", "localhost:x", "evil.example"]) {
+    assert.equal(statusAt("http://localhost/", { host }), 403, host);
+  }
+});
