@@ -4,7 +4,6 @@
  * @module
  */
 
-export type { BucketFeed, KeyChange } from "./internal/bucket_feed.ts";
 export { type ChangeQuery, type ChangeReport, NO_REVISION } from "./internal/change_reads.ts";
 export { SharedChangeFeeds } from "./drivers/feeds.ts";
 export {
@@ -27,7 +26,7 @@ export {
 export type { LiveStore, SnapshotPage } from "./internal/live_store.ts";
 export { StoreOriginCheck, type WithOrigin } from "./internal/origin.ts";
 export { type Page, SLOW_QUERY_ROWS, withRowsRead } from "./internal/rows_read.ts";
-export { SharedWatches } from "./internal/shared_watches.ts";
+export { type BucketFeed, type KeyChange, SharedWatches } from "./internal/shared_watches.ts";
 export { isTransientKey } from "./internal/transient_keys.ts";
 export {
   type Backend,

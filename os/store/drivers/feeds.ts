@@ -10,6 +10,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { bucketOf } from "../kv.ts";
+import { ChangeFeed, type FeedSubscriber } from "../internal/change_feed.ts";
 import { WatchSession } from "../internal/watches.ts";
 
 /**
@@ -42,23 +43,17 @@ export interface FeedSubscription<T> {
   interrupt(): void;
 }
 
-interface Reader<T> {
-  readonly prefix: string;
-  readonly changes: Map<string, T>;
-  readonly wake: () => void;
-}
-
-interface Feed<T> {
-  readonly readers: Set<Reader<T>>;
-  readonly ready: PromiseWithResolvers<void>;
-  readonly end: AbortController;
+/** The feed of the keys with one prefix. */
+class RangeFeed<T> extends ChangeFeed<T> {
+  /** Resolves as soon as no change can be missed any more. */
+  readonly ready = Promise.withResolvers<void>();
 }
 
 /** The change feeds of one store, which its watches share. */
 export class SharedChangeFeeds<T extends KeyedChange> {
   readonly #openFeed: OpenFeed<T>;
   readonly #usesSingleFeed: boolean;
-  readonly #feedsByRange = new Map<string, Feed<T>>();
+  readonly #feedsByRange = new Map<string, RangeFeed<T>>();
 
   /** @param options `single`: whether all watches share one feed of the whole store. */
   constructor(open: OpenFeed<T>, options: { readonly single?: boolean } = {}) {
@@ -68,23 +63,20 @@ export class SharedChangeFeeds<T extends KeyedChange> {
 
   /** The number of running watches. */
   get watches(): number {
-    return [...this.#feedsByRange.values()].reduce((sum, { readers }) => sum + readers.size, 0);
+    return [...this.#feedsByRange.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
   /**
    * Subscribes to the changes under a prefix. Resolves as soon as no change can be missed any more.
    *
-   * @param watch `wake` is called after changes, and after an interruption.
+   * @param session `wake` is called after changes, and after an interruption.
    */
-  async join(
-    prefix: string,
-    watch: { readonly wake: () => void; readonly signal: AbortSignal },
-  ): Promise<FeedSubscription<T>> {
-    const reader: Reader<T> = { prefix, changes: new Map(), wake: watch.wake };
+  async join(prefix: string, session: FeedSubscriber<T>["session"]): Promise<FeedSubscription<T>> {
+    const subscriber: FeedSubscriber<T> = { prefix, exact: false, session, changes: new Map() };
     const ranges = this.#rangesFor(prefix);
     for (;;) {
       try {
-        return await this.#subscribe(ranges.shift()!, { reader, signal: watch.signal });
+        return await this.#subscribe(ranges.shift()!, subscriber);
       } catch (error) {
         // If access is denied, try the next range, because an account may be limited to some keys.
         if (failureOf(error) !== "denied" || ranges.length === 0) throw error;
@@ -124,55 +116,31 @@ export class SharedChangeFeeds<T extends KeyedChange> {
     return [...new Set([...existingRanges, ...widerRanges, prefix])];
   }
 
-  async #subscribe(
-    range: string,
-    { reader, signal }: { readonly reader: Reader<T>; readonly signal: AbortSignal },
-  ): Promise<FeedSubscription<T>> {
+  async #subscribe(range: string, subscriber: FeedSubscriber<T>): Promise<FeedSubscription<T>> {
+    const { signal } = subscriber.session;
     signal.throwIfAborted();
-    const { readers, ready, end } = this.#feedsByRange.get(range) ?? this.#start(range);
-    const unsubscribe = (): void => {
-      readers.delete(reader);
-      if (readers.size === 0) end.abort();
-    };
-    readers.add(reader);
-    signal.addEventListener("abort", unsubscribe, { once: true });
-    await untilAborted(ready.promise, signal);
-    return {
-      take() {
-        const changes = [...reader.changes.values()];
-        reader.changes.clear();
-        return end.signal.aborted ? undefined : changes;
-      },
-      interrupt: () => end.abort(),
-    };
+    const feed = this.#feedsByRange.get(range) ?? this.#start(range);
+    feed.add(subscriber);
+    await untilAborted(feed.ready.promise, signal);
+    return { take: () => feed.take(subscriber), interrupt: () => feed.end() };
   }
 
-  #start(range: string): Feed<T> {
-    const feed: Feed<T> = { readers: new Set(), ready: Promise.withResolvers(), end: new AbortController() };
+  #start(range: string): RangeFeed<T> {
+    const feed = new RangeFeed<T>(({ key }) => key);
     this.#feedsByRange.set(range, feed);
-    feed.end.signal.addEventListener("abort", () => {
-      this.#feedsByRange.delete(range);
-      for (const { wake } of feed.readers) wake();
-    });
+    feed.signal.addEventListener("abort", () => this.#feedsByRange.delete(range));
     // If the feed fails after it was ready, only interrupt it. The watches then start again, and report the failure if
     // it persists.
     this.#distributeChanges(range, feed).then(feed.ready.resolve, feed.ready.reject).finally(() =>
-      feed.end.abort()
+      feed.end()
     );
     return feed;
   }
 
-  async #distributeChanges(range: string, { readers, ready, end }: Feed<T>): Promise<void> {
-    for await (const batch of this.#openFeed(range, end.signal)) {
-      ready.resolve();
-      for (const { prefix, changes, wake } of readers) {
-        for (const change of batch) {
-          if (!change.key.startsWith(prefix)) continue;
-          changes.delete(change.key);
-          changes.set(change.key, change);
-          wake();
-        }
-      }
+  async #distributeChanges(range: string, feed: RangeFeed<T>): Promise<void> {
+    for await (const batch of this.#openFeed(range, feed.signal)) {
+      feed.ready.resolve();
+      feed.distribute(batch);
     }
   }
 }

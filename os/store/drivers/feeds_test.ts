@@ -19,7 +19,7 @@ function world(denied = []) {
   async function send(...changes) {
     for (const writer of open.values()) for (const batch of [changes, []]) await writer.write(batch);
   }
-  return { open, join, send };
+  return { feeds, open, join, send };
 }
 
 test("any number of watches need 33 feeds, and each gets the last change of its own keys", async () => {
@@ -52,4 +52,29 @@ test("a feed ends with its last watch, and an interruption reaches all its watch
   shares[0].interrupt();
   assert.equal(shares[1].take(), undefined);
   assert.deepEqual((await join("a/")).take(), []);
+});
+
+test("a change wakes only the watches of its key, and a watch that has left is not counted", async () => {
+  const { feeds, send } = world();
+  const woken = [];
+  const [leaving, staying] = [new AbortController(), new AbortController()];
+  for (const [prefix, { signal }] of [["a/", staying], ["a/b", leaving], ["a/c", staying]]) {
+    await feeds.join(prefix, { wake: () => woken.push(prefix), signal });
+  }
+  await send({ key: "a/b" });
+  assert.deepEqual([woken.splice(0), feeds.watches], [["a/", "a/b"], 3]);
+  leaving.abort();
+  await send({ key: "a/b" });
+  assert.deepEqual([woken, feeds.watches], [["a/"], 2]);
+});
+
+test("a feed that fails after it was ready interrupts its watches, each time", async () => {
+  const { feeds, open } = world();
+  for (let round = 0; round < 2; round++) {
+    const { promise: woken, resolve: wake } = Promise.withResolvers();
+    const subscription = await feeds.join("a/", { wake, signal: new AbortController().signal });
+    await open.get("a/").abort(new Error("lost"));
+    await woken;
+    assert.deepEqual([subscription.take(), feeds.watches], [undefined, 0]);
+  }
 });
