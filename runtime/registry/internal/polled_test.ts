@@ -60,3 +60,21 @@ test("invalid records of a backend are left out and logged once", async () => {
   assert.match(lines[0]!, /service=a version=1 .*nodes\[0\]\.id must be a string: current value is 7/);
   await registry[Symbol.asyncDispose]();
 });
+
+test("one read in each interval serves the watches of all services", async () => {
+  const reads = [];
+  const { clock, registry } = polled({
+    look(services) {
+      reads.push([...services].join());
+      return Promise.resolve([]);
+    },
+  });
+  for (const service of ["a", "b", "c"]) {
+    await registry.watch({ service })[Symbol.asyncIterator]().next();
+    await clock.advance(100);
+  }
+  reads.length = 0;
+  await clock.advance(2_000);
+  assert.deepEqual(reads, ["a,b,c", "a,b,c"]);
+  await registry[Symbol.asyncDispose]();
+});
