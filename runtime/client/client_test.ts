@@ -653,6 +653,21 @@ describe("interceptors of calls", () => {
     assert.deepEqual([...bench.client.stats].map(({ errors }) => errors), [1]);
   });
 
+  test("a call keeps the first reason, if its cancellation aborts another of its signals", async () => {
+    const [own, handler] = [new AbortController(), new AbortController()];
+    const linking: Interceptor = (next) => (invocation) => {
+      invocation.signal.addEventListener("abort", () => handler.abort(new Error("second")));
+      return next(invocation);
+    };
+    const { client } = new Bench({ a: silent }, { interceptors: [linking] });
+    const call = client.call(new Target({ service: "greeter", member: "hello" }), {}, {
+      options: { signal: own.signal },
+      parent: { signal: handler.signal, deadline: undefined, forwarded: Metadata.EMPTY },
+    });
+    own.abort(new Error("first"));
+    await assert.rejects(Promise.resolve(call), { detail: "The caller canceled the call: first" });
+  });
+
   test("an interceptor can return its own response, and change the metadata that is sent", async () => {
     const cached: Interceptor = () => () => ({ cached: true });
     assert.deepEqual(await new Bench({}, { interceptors: [cached] }).call(), { cached: true });
