@@ -14,6 +14,7 @@ import type { Metadata } from "../base/model/metadata.ts";
 import type { Node } from "../base/model/record/record.ts";
 import type { Traced } from "../base/model/trace.ts";
 import type { Marshal, PackingLimits } from "../codec/codec.ts";
+import type { UploadSource } from "./upload.ts";
 
 /** What a call sends before its input. */
 export interface RequestHeader {
@@ -172,6 +173,12 @@ export interface IncomingCall {
   readonly sampled?: boolean | undefined;
   /** The input; `undefined` if it is a stream: then read `messages`. */
   readonly body: Uint8Array | undefined;
+  /** @internal The input as a value that JSON would not change, so that `body` need not be decoded. @default {none} */
+  readonly fields?: object | undefined;
+  /** @internal The bytes of an upload, if they arrive apart from the other fields. @default {they follow in `messages`} */
+  readonly upload?: UploadSource | undefined;
+  /** @internal Whether its span belongs below the span of the request that has carried it. @default {false} */
+  readonly joinsRequestSpan?: boolean;
   /** Whether a single value also arrives as a stream, as in Connect's streams. @default {false} */
   readonly alwaysStream?: boolean;
   /** Whether the protocol sends even unary calls as streams, as gRPC-Web does. @default {false} */

@@ -14,7 +14,6 @@ import type { Clock } from "../../base/system/clock.ts";
 import { unwrapAbort } from "../../base/log/causes.ts";
 import { uuid } from "../../base/system/entropy.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
-import type { HttpCall } from "../../transport/http_calls.ts";
 import { EMPTY } from "../../base/util/bytes.ts";
 import { isPromise, isStream } from "../../base/util/async.ts";
 import {
@@ -86,7 +85,7 @@ export class CallRunner {
         (error) => this.#failCall(call, entry, { error, started: startedAt, context: undefined }),
       );
     }
-    const { fields } = call as Partial<HttpCall>;
+    const { fields } = call;
     if (fields !== undefined && isPlainJson(marshal)) {
       // Pass an input from a URL straight to the handler, because it is already a value. Codecs other than plain JSON
       // get it as bytes.

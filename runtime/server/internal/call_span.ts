@@ -7,7 +7,6 @@
 import { grpcMethodOf, packageOf } from "../../base/model/proto_file.ts";
 import type { OpenSpan, SpanRecorder, SpanStart } from "../../base/model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../../base/model/trace.ts";
-import type { HttpCall } from "../../transport/http_calls.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import type { ServerCall } from "../server_call.ts";
 import type { TableEntry } from "./table.ts";
@@ -28,7 +27,7 @@ export function spanOf(
     service: service.name,
     endpoint,
     peer: call.peer.address,
-    isInRequest: (call as Partial<HttpCall>).joinsRequestSpan === true,
+    isInRequest: call.joinsRequestSpan === true,
   };
   return recorder.open(
     call.isGrpc ? { ...spanStart, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } } : spanStart,

@@ -16,7 +16,6 @@ import { receiveUpload, UPLOAD_HEADER_FIELDS } from "../upload.ts";
 import { type Upload, uploadOf } from "../../base/model/http_route.ts";
 import type { UploadHeader } from "../../transport/upload.ts";
 import type { Clock } from "../../base/system/clock.ts";
-import type { HttpCall } from "../../transport/http_calls.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import { stopCall } from "./rechecks.ts";
 
@@ -56,7 +55,7 @@ export async function readUploadInput(
   { upload: { field, maxSize, headerFields }, marshal, clock, bodyTimeout = LIMITS.bodyTimeout }:
     UploadInputOptions,
 ): Promise<object> {
-  const requestBody = (call as Partial<HttpCall>).upload;
+  const requestBody = call.upload;
   if (requestBody === undefined && call.body !== undefined) throw missingUploadError(call, field);
   const messages = call.messages[Symbol.asyncIterator]();
   const first = await messages.next();

@@ -94,10 +94,10 @@ export class HttpCall implements IncomingCall {
   forwarded: { readonly traceparent?: string | undefined } | undefined = undefined;
   readonly hidesUnknownErrors = true;
   deadline: number | undefined;
-  /** The input as a value that JSON would not change. {@link HttpCall.body} then encodes it on demand. */
+  /** If this is set, {@link HttpCall.body} encodes it on demand. */
   fields: object | undefined = undefined;
   #body: Uint8Array | undefined;
-  /** The body of the request, if the method takes it as a stream. The input then has only the other fields. */
+  /** The body of the request, if the method takes it as a stream. */
   upload: UploadSource | undefined = undefined;
   /** Whether the handler got the call. */
   handed = false;
@@ -286,8 +286,8 @@ export class HttpCall implements IncomingCall {
   }
 
   /**
-   * Whether its span belongs below that of its HTTP request. A traced call of another service stays below its caller's span,
-   * because on the edge it can arrive in the caller's async context.
+   * A traced call of another service stays below its caller's span, because on the edge it can arrive in the caller's
+   * async context.
    */
   get joinsRequestSpan(): boolean {
     return this.#options.isPublic === true || !this.head.metadata.has(TRACEPARENT);
