@@ -7,7 +7,6 @@
 export { checkGuards } from "./internal/guard_rules.ts";
 export { guardResourcesOf } from "./internal/guards.ts";
 export {
-  BEFORE_INTERCEPTORS,
   type Intercepted,
   type InterceptorNeeds,
   interceptorsOf,

@@ -27,7 +27,7 @@ import type { MuonError, Status } from "../base/model/errors.ts";
 import type { Peer } from "../base/http/host.ts";
 import { checkStatus, CHOSEN_STATUS, withDownloadLength } from "../base/model/http_response.ts";
 import { HTTP_DOWNLOAD } from "../base/model/http_route.ts";
-import type { Invocation } from "../base/model/interceptor.ts";
+import type { Handler, Invocation } from "../base/model/interceptor.ts";
 import type { Logger } from "../base/log/log.ts";
 import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } from "../base/model/metadata.ts";
 import { checkNames } from "../base/model/policy.ts";
@@ -97,6 +97,12 @@ export interface ServerCallHost {
   readonly stopping: AbortSignal;
 }
 
+/** A subscription, as one handler in this process serves it. */
+export interface ServedSubscription extends SubscriptionDefinition {
+  /** Gets each event before all interceptors, which `next` runs. An interceptor may set it at any time. */
+  beforeInterceptors?: { handle(call: Invocation, next: Handler): unknown } | undefined;
+}
+
 /** What identifies the event that a handler gets. */
 export interface EventIdentity {
   /** As {@link Context.eventId}. */
@@ -164,7 +170,7 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   readonly endpoint: string;
   readonly definition: EndpointDefinition | undefined;
   /** The subscription that handles the event; `undefined` for a call. */
-  readonly subscription: SubscriptionDefinition | undefined;
+  readonly subscription: ServedSubscription | undefined;
   input: unknown;
   /** Runs functions in the handler's async context. Set when the handler returns a stream. */
   streamContext: RunInContext | undefined = undefined;
@@ -202,7 +208,7 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
       /** Definition of the endpoint; `undefined` for an event. */
       readonly definition?: EndpointDefinition | undefined;
       /** The subscription, for an event. */
-      readonly subscription?: SubscriptionDefinition | undefined;
+      readonly subscription?: ServedSubscription | undefined;
       readonly endpoint: string;
       readonly kind: Kind | "event" | undefined;
       readonly input: unknown;

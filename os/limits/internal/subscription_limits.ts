@@ -6,9 +6,8 @@
  * @module
  */
 
-import type { SubscriptionDefinition } from "../../../runtime/base/model/definition.ts";
 import type { Handler, Invocation } from "../../../runtime/base/model/interceptor.ts";
-import { BEFORE_INTERCEPTORS } from "../../../runtime/server/guard.ts";
+import type { ServedSubscription } from "../../../runtime/server/server_call.ts";
 import { limiterStoreResource } from "./limiter_store.ts";
 import { type LimitInService, tryAdmitEvent, type WaitEntry, waitEntryNameOf } from "./event_slots.ts";
 
@@ -22,12 +21,10 @@ export class SubscriptionLimits {
    * Adds a limit to a subscription. From then on, the subscription's events reach {@link SubscriptionLimits.handle}
    * before the interceptors.
    */
-  static join(subscription: SubscriptionDefinition, serviceLimit: LimitInService): SubscriptionLimits {
-    const existingInterceptor = BEFORE_INTERCEPTORS.get(subscription);
-    const limits = existingInterceptor instanceof SubscriptionLimits
-      ? existingInterceptor
-      : new SubscriptionLimits();
-    BEFORE_INTERCEPTORS.set(subscription, limits);
+  static join(subscription: ServedSubscription, serviceLimit: LimitInService): SubscriptionLimits {
+    const { beforeInterceptors: existing } = subscription;
+    const limits = existing instanceof SubscriptionLimits ? existing : new SubscriptionLimits();
+    subscription.beforeInterceptors = limits;
     limits.#limits.set(serviceLimit.limit, serviceLimit);
     return limits;
   }

@@ -20,8 +20,8 @@ import type { AnySchema } from "../../base/schema/schema.ts";
 import type { OpenSpan, SpanEnd, SpanRecorder } from "../../base/model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../../base/model/trace.ts";
 import { interceptOnServer, joinSpan, memberOf } from "../../server/server.ts";
-import { BEFORE_INTERCEPTORS, type InterceptorNeeds } from "../../server/guard.ts";
-import { ServerCall, type ServerCallHost } from "../../server/server_call.ts";
+import type { InterceptorNeeds } from "../../server/guard.ts";
+import { type ServedSubscription, ServerCall, type ServerCallHost } from "../../server/server_call.ts";
 import { withCauses } from "../../base/log/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
@@ -63,7 +63,9 @@ export interface EventHandlerOptions {
  * @throws {TypeError} If the handler method is missing, or the subscription's timeout or interceptors are invalid.
  */
 export function eventHandler(options: EventHandlerOptions): (delivery: Delivery) => Promise<DeliveryResult> {
-  const { definition, subscription, codecs, host, stats, recorder } = options;
+  const { definition, codecs, host, stats, recorder } = options;
+  // Copy the definition, which several services may share.
+  const subscription: ServedSubscription = { ...options.subscription };
   const method = memberOf(definition, options.implementation, subscription.member);
   const eventLabel = `event on ${subscription.topic}`;
   const problem = timeoutProblem(subscription.timeout) ?? interceptorsProblem(subscription);
@@ -95,12 +97,10 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       : async (invocation) => await method(await validateInput(invocation.input, input), invocation.context!),
   );
   for (const interceptor of interceptors) interceptor.joinSubscription?.(subscription, definition.name);
-  const handle: Handler = (call) => {
-    const preInterceptor = BEFORE_INTERCEPTORS.get(subscription);
-    return preInterceptor === undefined
+  const handle: Handler = (call) =>
+    subscription.beforeInterceptors === undefined
       ? interceptedHandler(call)
-      : preInterceptor.handle(call, interceptedHandler);
-  };
+      : subscription.beforeInterceptors.handle(call, interceptedHandler);
   const log = host.log.with({ service: definition.name, topic: subscription.topic });
   const runningEvents = new RunningEvents({
     clock: host.clock,

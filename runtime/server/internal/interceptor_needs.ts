@@ -4,11 +4,12 @@
  * @module
  */
 
-import type { ServiceDefinition, SubscriptionDefinition } from "../../base/model/definition.ts";
-import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
+import type { ServiceDefinition } from "../../base/model/definition.ts";
+import type { Interceptor } from "../../base/model/interceptor.ts";
 import type { AnyResource } from "../../base/model/resource.ts";
 import { StartProblems } from "../../base/system/start_problems.ts";
 import type { Logger } from "../../base/log/log.ts";
+import type { ServedSubscription } from "../server_call.ts";
 
 /** Anything that can have interceptors: a process, a service, a method or a subscription. */
 export interface Intercepted {
@@ -30,21 +31,9 @@ export interface InterceptorNeeds {
   ): readonly AnyResource[];
   /** Whether the interceptor needs a broker that can postpone events. @default {false} */
   readonly postponesEvents?: boolean;
-  /**
-   * Called for each subscription that lists the interceptor. `subscription` is the same object that the contexts of its
-   * events have.
-   */
-  joinSubscription?(subscription: SubscriptionDefinition, service: string): void;
+  /** Called for each subscription that lists the interceptor. The contexts of its events have the same object. */
+  joinSubscription?(subscription: ServedSubscription, service: string): void;
 }
-
-/**
- * For each subscription, a hook that gets its events before all its interceptors. The hook calls `next` to run the
- * interceptors.
- */
-export const BEFORE_INTERCEPTORS: WeakMap<
-  SubscriptionDefinition,
-  { handle(call: Invocation, next: Handler): unknown }
-> = new WeakMap();
 
 /**
  * Prepares all interceptors of the services of a process, and returns the resources that they need. An interceptor sees
