@@ -60,7 +60,7 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
 }
 
 function sharedSandbox(system: System): System {
-  return Object.assign(withOwnDirectory(system, sharedSandbox), { storesEvents: true });
+  return { ...withOwnDirectory(system, sharedSandbox), storesEvents: true };
 }
 
 /**

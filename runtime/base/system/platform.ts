@@ -410,6 +410,8 @@ export interface System {
   readonly entropy: Entropy;
   /** The runtime and the machine. */
   readonly platform: Platform;
+  /** @internal Whether the broker `memory` supports `durable`, `from` and `read`. `inMemory()` sets it. @default {false} */
+  readonly storesEvents?: boolean;
 }
 
 /** What muon's own {@link Files} can do in addition. */
