@@ -88,7 +88,7 @@ export function asSearchableDb(kv: Kv): Db {
   throw new MuonError(
     "unimplemented",
     `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE` +
-      (kv.unsharedFiles === undefined ? ", or --db sqlite:" : "") +
+      (kv.isMultiHost ? "" : ", or --db sqlite:") +
       (kv.name === "deno" ? ' (on Deno Deploy, use denoDeploy of "@muon/muon/deno")' : ""),
     { id: "muon.db" },
   );

@@ -11,7 +11,12 @@ import { processOf } from "../../runtime/mesh/process.ts";
 import { endedContext } from "../../runtime/base/model/ended_context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
-import { losesDefaultFiles, unnamedStoreError } from "../../runtime/base/system/unshared_files.ts";
+import {
+  checkDefaultFile,
+  losesDefaultFiles,
+  markMultiHost,
+  unnamedStoreError,
+} from "../../runtime/base/system/unshared_files.ts";
 import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
@@ -227,10 +232,10 @@ export class Store {
   async #openKv(): Promise<Kv> {
     if (this.#options.refusal !== undefined) throw this.#options.refusal;
     const { kind, ...choice } = this.#kind;
-    const { unsharedFiles, isOffline } = processOf(this.#context);
+    const { isMultiHost, isOffline } = processOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#urlWithPassword)) {
-      unsharedFiles?.check("store");
+      if (isMultiHost) checkDefaultFile("store", this.#context.system.platform);
       this.#context.use(localStore);
     }
     const url = isOffline ? await this.#offlineUrl() : this.#urlWithPassword;
@@ -241,7 +246,7 @@ export class Store {
         throw isUnavailable(error?.cause) ? error.cause : error;
       },
     );
-    unsharedFiles?.attachTo(openedKv);
+    if (isMultiHost) markMultiHost(openedKv);
     const { clock } = this.#context.system;
     // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
     if (openedKv.readOrigin !== undefined && this.#context.isolate === undefined) {

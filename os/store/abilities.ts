@@ -13,7 +13,7 @@ import type { Kv, KvAbilities } from "./kv.ts";
  *
  * @param kv The store in use. SQLite is listed only if the store's process is known to be meant for a single host.
  */
-export function fullFeaturedStoreNames(kv?: Pick<Kv, "name" | "unsharedFiles">): string {
+export function fullFeaturedStoreNames(kv?: Pick<Kv, "name" | "isMultiHost">): string {
   return `${sqliteSuggestionFor(kv)}postgres, mysql, redis, etcd, consul or nats`;
 }
 
@@ -21,8 +21,8 @@ export function fullFeaturedStoreNames(kv?: Pick<Kv, "name" | "unsharedFiles">):
  * Returns `sqlite, ` as the start of a list of suggested stores, or "" if the store's process may be meant for several
  * hosts.
  */
-export function sqliteSuggestionFor(kv: Pick<Kv, "name" | "unsharedFiles"> | undefined): string {
-  return kv !== undefined && kv.unsharedFiles === undefined ? "sqlite, " : "";
+export function sqliteSuggestionFor(kv: Pick<Kv, "name" | "isMultiHost"> | undefined): string {
+  return kv !== undefined && !kv.isMultiHost ? "sqlite, " : "";
 }
 
 /** The members that only some stores have. The type check fails if `Db` gets a member that is not listed here. */
@@ -40,7 +40,7 @@ const OPTIONAL_MEMBERS: Record<
   readChanges: true,
   readOrigin: true,
   live: true,
-  unsharedFiles: true,
+  isMultiHost: true,
   queryOptions: true,
   hasCompoundIndexes: true,
   find: true,

@@ -5,7 +5,6 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { UnsharedFiles } from "../../runtime/base/system/unshared_files.ts";
 import type { ChangeQuery, ChangeReport } from "./internal/change_reads.ts";
 import type { KvChange, KvDumped, KvEntry, KvOptions } from "./internal/entries.ts";
 import type { LiveStore } from "./internal/live_store.ts";
@@ -224,8 +223,8 @@ export interface Kv extends AsyncDisposable {
   readOrigin?(options: { readonly create: boolean }): Promise<number | undefined>;
   /** Backs up and restores the store while it is in use. @default {services must be stopped for a restore} */
   readonly live?: LiveStore;
-  /** @internal muon sets it if the process is meant for several hosts. @default {it is meant for one} */
-  readonly unsharedFiles?: UnsharedFiles;
+  /** @internal Whether the process is meant for several hosts, so that errors do not recommend SQLite. @default {false} */
+  isMultiHost?: boolean;
 }
 
 /** The methods that a store from a plugin of the kind `kv` must have. */

@@ -13,7 +13,6 @@ import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
 import type { QueueOwners } from "./queue_records.ts";
-import type { UnsharedFiles } from "../base/system/unshared_files.ts";
 
 export type { Receipt } from "../base/model/call.ts";
 export type { ReadFrom, ReadOptions } from "../base/model/event.ts";
@@ -428,8 +427,8 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
     handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
     options?: SubscribeOptions,
   ): Promise<Subscription>;
-  /** @internal muon sets it if the process is meant for several hosts. @default {it is meant for one} */
-  readonly unsharedFiles?: UnsharedFiles;
+  /** @internal Whether the process is meant for several hosts, so that errors do not recommend SQLite. @default {false} */
+  isMultiHost?: boolean;
 }
 
 /** @internal The events that remained on the process's own broker when their topics became external. */

@@ -39,7 +39,7 @@ import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
 import { createScopeRunner } from "../base/system/scopes.ts";
 import { UNDER_DEV } from "../base/system/under_dev.ts";
-import { losesDefaultFiles, spansHosts, UnsharedFiles } from "../base/system/unshared_files.ts";
+import { losesDefaultFiles, markMultiHost, spansHosts } from "../base/system/unshared_files.ts";
 
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
@@ -114,12 +114,8 @@ export async function assembleComponents(
     const transports = await createTransports(transport, { parts: factory, builtIn });
     const ownBroker = await factory.create("broker", broker, { chosen: options.broker !== undefined });
     const routedBroker = await withExternalTopics(ownBroker, { options, parts: factory, context });
-    const unsharedFiles = losesDefaultFiles(system.platform) || spansHosts(registry)
-      ? new UnsharedFiles(system.platform)
-      : undefined;
-    for (const part of [ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
-      unsharedFiles?.attachTo(part);
-    }
+    const isMultiHost = losesDefaultFiles(system.platform) || spansHosts(registry);
+    if (isMultiHost) [ownBroker, routedBroker, ...allBrokersOf(routedBroker)].forEach(markMultiHost);
     // The key has a version, because another copy of muon in the process may store an object with other members.
     const neighbours = sharedBy(
       system.clock,
@@ -151,7 +147,7 @@ export async function assembleComponents(
       broker: routedBroker,
       brokerName,
       dataRisks: factory.dataRisks,
-      unsharedFiles,
+      isMultiHost,
       exposure,
       // Do not search a custom registry for subscribers on other brokers: publishing an event must not read a program's
       // own registry.

@@ -32,7 +32,7 @@ import type { ResourceSettings } from "../config/values.ts";
 import type { OptionalParts } from "./optional_parts.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";
-import type { Exposure, UnsharedFiles } from "../base/system/unshared_files.ts";
+import type { Exposure } from "../base/system/unshared_files.ts";
 
 /** The parts of a mesh or a service. */
 export interface Components {
@@ -56,8 +56,8 @@ export interface Components {
   readonly broker: Broker;
   /** Returns the name and address of the broker, without credentials. @default {its name} */
   readonly brokerName?: () => string;
-  /** Set in a process that is meant for several hosts. @default {it is meant for one} */
-  readonly unsharedFiles?: UnsharedFiles | undefined;
+  /** Whether the process is meant for several hosts. @default {false} */
+  readonly isMultiHost?: boolean | undefined;
   /** Why the process must name its store and its broker. @default {it may use the default files} */
   readonly exposure?: Exposure;
   /** Whether the mesh only serves to check a start, and must neither reach a server nor write. @default {false} */

@@ -158,7 +158,7 @@ export class MeshCore implements Mesh, Outgoing {
         broker,
         recorder,
         os: components.os,
-        unsharedFiles: components.unsharedFiles,
+        isMultiHost: components.isMultiHost,
         exposure: components.exposure,
         isOffline: components.isOffline,
         outgoing: this,

@@ -16,10 +16,7 @@ import type { Components } from "./components.ts";
 
 /** The components and functions of a mesh that only muon's built-in resources use. */
 export type Process =
-  & Pick<
-    Components,
-    "broker" | "recorder" | "os" | "unsharedFiles" | "exposure" | "isOffline"
-  >
+  & Pick<Components, "broker" | "recorder" | "os" | "isMultiHost" | "exposure" | "isOffline">
   & {
     readonly tls: DialTlsOptions | undefined;
     /** Makes the calls of handlers. */

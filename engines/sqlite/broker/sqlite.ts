@@ -21,6 +21,7 @@ import {
   LEASE_FLAG,
   RETENTION_FLAG,
 } from "../../../runtime/broker/create_broker.ts";
+import { checkDefaultFile } from "../../../runtime/base/system/unshared_files.ts";
 import { queuesOf } from "./backlog.ts";
 import { EventsFile } from "./file.ts";
 import { sqliteQueueRecords } from "./queue_records.ts";
@@ -93,7 +94,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       system.platform,
     );
   const onUse = (): void => {
-    if (hasDefaultFile()) broker.unsharedFiles?.check("broker");
+    if (hasDefaultFile() && broker.isMultiHost) checkDefaultFile("broker", system.platform);
   };
   const file = new EventsFile({ system, path, log, retention, onUse });
   const deadLetters = new SqliteDeadLetters(file, clock);

@@ -76,13 +76,11 @@ export function addUnique(db: Db, unique: DbField): Promise<void> {
 }
 
 function unsupportedError(
-  store: Pick<Db, "name" | "unsharedFiles">,
+  store: Pick<Db, "name" | "isMultiHost">,
   action: string,
   advice: string = "Choose",
 ): MuonError {
-  const suggestedStores = store.unsharedFiles === undefined
-    ? "sqlite, postgres or mysql"
-    : "postgres or mysql";
+  const suggestedStores = store.isMultiHost ? "postgres or mysql" : "sqlite, postgres or mysql";
   return new MuonError(
     "unimplemented",
     `The store ${store.name} cannot ${action}. ${advice} ${suggestedStores} with --db`,

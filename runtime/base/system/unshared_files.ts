@@ -38,34 +38,25 @@ export function unnamedStoreError(exposure: string): MuonError {
   );
 }
 
-/** Marks a mesh or a service that is meant for several hosts. Its errors do not recommend SQLite. */
-export class UnsharedFiles {
-  readonly #platform: Pick<Platform, "env">;
+/** Tells a broker or a store that its process is meant for several hosts, unless its plugin has frozen it. */
+export function markMultiHost(part: { isMultiHost?: boolean }): void {
+  if (Object.isExtensible(part)) part.isMultiHost = true;
+}
 
-  constructor(platform: Pick<Platform, "env">) {
-    this.#platform = platform;
-  }
-
-  /**
-   * Call this before a default file is opened, also if the process has named it.
-   *
-   * @throws {MuonError} `failed_precondition`, in a pod and on Deno Deploy.
-   */
-  check(file: keyof typeof DEFAULT_FILES): void {
-    if (!losesDefaultFiles(this.#platform)) return;
-    const { harm, flag, variable } = DEFAULT_FILES[file];
-    throw refusal(
-      isOnDenoDeploy(this.#platform)
-        ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
-        : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
-          "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH",
-    );
-  }
-
-  /** Sets the member `unsharedFiles` of a broker or a store, which has no other reference to its process. */
-  attachTo(component: object): void {
-    Reflect.set(component, "unsharedFiles", this);
-  }
+/**
+ * Call this before a mesh or a service opens a default file, also if it has named the file.
+ *
+ * @throws {MuonError} `failed_precondition`, in a pod and on Deno Deploy.
+ */
+export function checkDefaultFile(file: keyof typeof DEFAULT_FILES, platform: Pick<Platform, "env">): void {
+  if (!losesDefaultFiles(platform)) return;
+  const { harm, flag, variable } = DEFAULT_FILES[file];
+  throw refusal(
+    isOnDenoDeploy(platform)
+      ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
+      : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
+        "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH",
+  );
 }
 
 function refusal(detail: string): MuonError {

@@ -5,7 +5,6 @@
  * @module
  */
 
-import type { UnsharedFiles } from "../../base/system/unshared_files.ts";
 import type { Broker, BrokerAbilities } from "../broker.ts";
 
 /** The abilities of the brokers that keep their events in a database. */
@@ -127,12 +126,14 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
   return can.wildcard || name === "jetstream";
 }
 
+type BrokerInUse = Pick<Broker, "name"> & { readonly isMultiHost?: boolean };
+
 /**
  * Returns a suffix for an error message. The suffix lists the brokers that have an ability.
  *
  * @param ability The ability that is needed.
  * @param others Names of plugins that also have the ability.
- * @param part The broker or the registry in use. If its process is configured for several hosts, single-host brokers
+ * @param broker The broker in use. If its process is configured for several hosts, single-host brokers
  *   are left out.
  *
  * @example
@@ -143,12 +144,11 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
 export function suggestBrokersWith(
   ability: keyof BrokerAbilities,
   others: readonly string[] = [],
-  part?: { readonly name: string; readonly unsharedFiles?: UnsharedFiles },
+  broker?: BrokerInUse,
 ): string {
-  const isOnOneHost = part?.unsharedFiles === undefined;
   const builtInNames = Object.keys(BROKER_ABILITIES)
     .filter((name) =>
-      BROKER_ABILITIES[name]![ability] && (isOnOneHost || (name !== "sqlite" && name !== "memory"))
+      BROKER_ABILITIES[name]![ability] && (!broker?.isMultiHost || (name !== "sqlite" && name !== "memory"))
     );
   const suggestions = [...builtInNames, ...others].map((name) => `${name} (--broker ${name})`);
   return suggestions.length === 0 ? "" : `; these brokers can: ${suggestions.join(", ")}`;
@@ -158,6 +158,6 @@ export function suggestBrokersWith(
  * Like {@link suggestBrokersWith}, but returns an empty string if the current broker is Cloudflare's, because a Worker has
  * neither flags nor files.
  */
-export function brokersInsteadOf(broker: Pick<Broker, "name">, ability: keyof BrokerAbilities): string {
+export function brokersInsteadOf(broker: BrokerInUse, ability: keyof BrokerAbilities): string {
   return broker.name === "cloudflare" ? "" : suggestBrokersWith(ability, [], broker);
 }
