@@ -18,7 +18,6 @@ export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/base/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";
-export type { Page } from "./store/driver.ts";
 export type { PerKey } from "./limits/numbers.ts";
 export type {
   ChangeQuery,

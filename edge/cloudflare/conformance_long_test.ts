@@ -101,11 +101,12 @@ test("an object with many rows gets an index, which follows later writes", async
     order: "-at",
     limit: 5,
   });
-  const page = await here.find(query);
-  assert.ok(page.rowsRead >= 6_000);
+  const rowsRead = [];
+  const find = () => here.find(query, {}, (rows) => rowsRead.push(rows));
+  const page = await find();
   await here.index("orders", "owner,at");
-  assert.deepEqual(await here.find(query), page);
-  assert.equal((await here.find(query)).rowsRead, undefined);
+  assert.deepEqual(await find(), page);
+  assert.ok(rowsRead[0] >= 6_000 && rowsRead[1] < 2_000, `${rowsRead}`);
 });
 
 test("the largest entries can be written and listed, and larger ones are refused", async () => {

@@ -5,13 +5,15 @@
  */
 
 import type { Kv, KvAbilities, KvEntry, KvOptions } from "./kv.ts";
-import type { Page } from "./internal/rows_read.ts";
 
 /**
  * The value of a field, as stores compare it. The sort order is `null`, then numbers, then strings in the order of
  * their UTF-8 bytes. `false` and `true` count as 0 and 1. A missing field, an object and an array count as `null`.
  */
 export type DbValue = null | number | string;
+
+/** Gets the number of rows that a store has read for a page, so that muon can warn of a slow query. */
+export type OnRowsRead = (rows: number) => void;
 
 /** A condition that a field has one of the given values, or is in a range. A range includes both ends. */
 export type DbCondition =
@@ -94,7 +96,12 @@ export interface Db extends Kv {
    * Returns the first `limit` entries that match. A shorter page means that there are no more entries, unless its
    * values reach `bytes`.
    */
-  find(query: DbQuery, options?: KvOptions): Promise<Page<KvEntry>>;
+  find(
+    query: DbQuery,
+    options?: KvOptions,
+    /** @internal A store need not call it, and may report too few rows. */
+    onRowsRead?: OnRowsRead,
+  ): Promise<readonly KvEntry[]>;
   /** Returns the number of entries that match. */
   count(filter: DbFilter, options?: KvOptions): Promise<number>;
   /**

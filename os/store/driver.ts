@@ -25,7 +25,7 @@ export {
 } from "./internal/list_scan.ts";
 export type { LiveStore, SnapshotPage } from "./internal/live_store.ts";
 export { StoreOriginCheck, type WithOrigin } from "./internal/origin.ts";
-export { type Page, SLOW_QUERY_ROWS, withRowsRead } from "./internal/rows_read.ts";
+export { SLOW_QUERY_ROWS } from "./internal/query.ts";
 export { type BucketFeed, type KeyChange, SharedWatches } from "./internal/shared_watches.ts";
 export { isTransientKey } from "./internal/transient_keys.ts";
 export {

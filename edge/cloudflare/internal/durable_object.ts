@@ -190,8 +190,9 @@ class MuonObject {
     report: (queries) => this.#sql.report(queries),
     resend: (messages) => this.#wakeAt(this.#unsent.store(messages)),
     find: ({ withRowsRead, ...query }) => {
-      const entries = this.#sql.find(query);
-      return withRowsRead ? { entries, rowsRead: entries.rowsRead ?? 0 } : entries;
+      let rowsRead = 0;
+      const entries = this.#sql.find(query, (rows) => rowsRead = rows);
+      return withRowsRead ? { entries, rowsRead } : entries;
     },
     count: (filter) => this.#sql.count(filter),
     index: (field) => this.#sql.index(field),

@@ -9,8 +9,8 @@
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { SqlRunner, SqlValue } from "../../../runtime/base/system/database.ts";
-import type { ChangeQuery, ChangeReport, Page } from "../../../os/store/driver.ts";
-import type { DbFilter, DbQuery } from "../../../os/store/db.ts";
+import type { ChangeQuery, ChangeReport } from "../../../os/store/driver.ts";
+import type { DbFilter, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
 import { buildIndex } from "../../../engines/sqlite/store/indexes.ts";
 import { SqliteSearch } from "../../../engines/sqlite/store/search.ts";
 import { SqliteConstraints } from "../../../engines/sqlite/store/constraints.ts";
@@ -273,8 +273,8 @@ export class ObjectSql {
   }
 
   /** Returns a page of the rows that match a query. */
-  find(query: DbQuery): Page<KvEntry> {
-    return runToCompletion(new SqliteSearch(this.database).find(query, this.#clock.wall()));
+  find(query: DbQuery, onRowsRead?: OnRowsRead): readonly KvEntry[] {
+    return runToCompletion(new SqliteSearch(this.database).find(query, this.#clock.wall(), onRowsRead));
   }
 
   /** Counts the rows that match a filter. */

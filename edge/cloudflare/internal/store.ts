@@ -14,9 +14,8 @@ import {
   type ChangeReport,
   WatchRunner,
   type WatchSession,
-  withRowsRead,
 } from "../../../os/store/driver.ts";
-import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import type { Db, DbAbilities, DbField, DbFilter, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../../../os/store/kv.ts";
 import { durableObjectsOf, OBJECTS_BINDING } from "./bindings.ts";
 import { type DurableObjectClient, durableObjectClient } from "./object_client.ts";
@@ -87,13 +86,15 @@ export class ObjectStore implements Db {
     return this.#client("report", queries, options?.signal);
   }
 
-  async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
+  async find(query: DbQuery, options?: KvOptions, onRowsRead?: OnRowsRead): Promise<readonly KvEntry[]> {
     const page = await this.#client(
       "find",
       query.where.length === 0 && !query.has?.length ? query : { ...query, withRowsRead: true },
       options?.signal,
     );
-    return "rowsRead" in page ? withRowsRead(page.entries, page.rowsRead) : page;
+    if (!("rowsRead" in page)) return page;
+    onRowsRead?.(page.rowsRead);
+    return page.entries;
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {

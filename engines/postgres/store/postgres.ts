@@ -9,13 +9,11 @@ import {
   countAmongCandidates,
   findAmongCandidates,
   type FindCandidates,
-  type Page,
   type RecentWrites,
   type RecentWritesQuery,
   SingleFlight,
   WatchRunner,
   type WithOrigin,
-  withRowsRead,
 } from "../../../os/store/driver.ts";
 import {
   loadPostgres,
@@ -42,7 +40,7 @@ import {
   PAGE_BYTES,
   readInPages,
 } from "../../../os/store/search.ts";
-import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import type { Db, DbField, DbFilter, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
 import { SqlStore, SqlUniqueFields } from "../../../os/store/sql.ts";
 import {
   type KvChange,
@@ -284,23 +282,22 @@ export class PostgresKv extends SqlStore implements Db, WithOrigin {
     return await migrate({ client, system: this.#options.system }, options);
   }
 
-  async find(query: DbQuery, options?: KvOptions): Promise<Page<KvEntry>> {
+  async find(query: DbQuery, options?: KvOptions, onRowsRead?: OnRowsRead): Promise<readonly KvEntry[]> {
     if (this.#needsListScan(query)) {
       return await findAmongCandidates(this.#createCandidateFinder(options), query);
     }
     const indexPlans = this.#indexPlansOf(query);
-    const page = await this.#findEntries({ ...query, plans: indexPlans }, options);
+    const page = await this.#findEntries({ ...query, plans: indexPlans }, options, onRowsRead);
     if (!indexPlans[0]?.isOrdered || isInOrder(page, query)) return page;
-    return await this.#findEntries(
-      { ...query, plans: this.#indexPlansOf(query, { mayOrder: false }) },
-      options,
-    );
+    const unorderedPlans = this.#indexPlansOf(query, { mayOrder: false });
+    return await this.#findEntries({ ...query, plans: unorderedPlans }, options, onRowsRead);
   }
 
   async #findEntries(
     query: DbQuery & { readonly plans: readonly IndexPlan[] },
     options?: KvOptions,
-  ): Promise<Page<KvEntry>> {
+    onRowsRead?: OnRowsRead,
+  ): Promise<readonly KvEntry[]> {
     const { plans: [best], offset = 0, limit } = query;
     if (isExactPlan(best, query)) {
       const isSmallQuery = best.ranges.length * (offset + limit) <= MAX_ROWS_OF_SMALL_QUERY;
@@ -314,8 +311,13 @@ export class PostgresKv extends SqlStore implements Db, WithOrigin {
     // Run small indexed queries as ordinary reads. Readiness checks and writes with unique fields make such queries,
     // and must not wait behind searches.
     const isSmallQuery = isServedByOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
-    const rows = await findRows(this.#createSearchSession(options, isSmallQuery), query, hasIndex);
-    return withRowsRead(rows.map(entryOf), rows.rowsRead);
+    const rows = await findRows(
+      this.#createSearchSession(options, isSmallQuery),
+      query,
+      hasIndex,
+      onRowsRead,
+    );
+    return rows.map(entryOf);
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {

@@ -15,8 +15,8 @@ import {
   isExactPlan,
   sortRankOf,
 } from "../../../os/store/search.ts";
-import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { type Page, SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/driver.ts";
+import type { DbCondition, DbFilter, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
+import { SLOW_QUERY_ROWS } from "../../../os/store/driver.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
@@ -74,7 +74,8 @@ export async function findRows(
   session: Session,
   query: DbQuery & Search,
   hasIndex: HasIndex,
-): Promise<Page<Row>> {
+  onRowsRead?: OnRowsRead,
+): Promise<readonly Row[]> {
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isServedByOneIndex(query, hasIndex)) {
     const { select, parameters } = indexScanSourceOf({ ...query, condition: where[0] });
@@ -83,16 +84,21 @@ export async function findRows(
     }`;
     return await session.query<Row>(withinBytes(pageSql, bytes), parameters);
   }
+  const readPageWithProbes = async (candidates: readonly IndexProbe[]): Promise<readonly Row[]> => {
+    const { results, read } = await runUntilComplete<Row>(session, candidates);
+    onRowsRead?.(read);
+    return results.filter(({ key }) => key !== null);
+  };
   const probes = conditionProbes(query, hasIndex, ROW_COLUMNS_SQL);
   const isOrdered = order === undefined || hasIndex(order.field);
   const [bestPlan] = plans;
   if (bestPlan?.isOrdered) {
     const orderedProbes = plans.filter((plan) => plan.isOrdered)
       .map((plan) => probeInOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
-    return await readPageWithProbes(session, [...orderedProbes, ...probes]);
+    return await readPageWithProbes([...orderedProbes, ...probes]);
   }
   if (bestPlan !== undefined) {
-    return await readPageWithProbes(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
+    return await readPageWithProbes(isOrdered ? [...probes, probeSortIndex(query)] : probes);
   }
   const isSingleLookup = order === undefined && probes.length === 1 &&
     where.some((condition) => isSingleValueLookup(condition, hasIndex));
@@ -109,10 +115,8 @@ export async function findRows(
     const { sql, parameters, rows } = probe(SLOW_QUERY_ROWS + offset + limit);
     const probedRows = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
     if (probedRows[0]!.complete) return probedRows.filter(({ key }) => key !== null);
-    return withRowsRead(
-      await selectRows(session, query, probes.length === 0 ? DIALECT : NARROW_RANGES_DIALECT, hasIndex),
-      rows,
-    );
+    onRowsRead?.(rows);
+    return await selectRows(session, query, probes.length === 0 ? DIALECT : NARROW_RANGES_DIALECT, hasIndex);
   }
   if ((probes.length === 0 && !filtersInOrder) || isSingleLookup) {
     return await selectRows(session, query, DIALECT);
@@ -120,12 +124,7 @@ export async function findRows(
   if (probes.length === 1 && !isOrdered) {
     return await selectRows(session, query, NARROW_RANGES_DIALECT, hasIndex);
   }
-  return await readPageWithProbes(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
-}
-
-async function readPageWithProbes(session: Session, probes: readonly IndexProbe[]): Promise<Page<Row>> {
-  const { results, read: rowsRead } = await runUntilComplete<Row>(session, probes);
-  return withRowsRead(results.filter(({ key }) => key !== null), rowsRead);
+  return await readPageWithProbes(isOrdered ? [...probes, probeSortIndex(query)] : probes);
 }
 
 /** Returns the number of rows that match. */
@@ -156,7 +155,7 @@ export async function selectRows(
   query: DbQuery,
   dialect: SqlSearchDialect,
   hasIndex: HasIndex = () => false,
-): Promise<Page<Row>> {
+): Promise<readonly Row[]> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
   const selectSql = `SELECT ${ROW_COLUMNS_SQL} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
   return await session.query<Row>(withinBytes(selectSql, query.bytes), parameters);

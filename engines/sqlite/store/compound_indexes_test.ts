@@ -15,6 +15,7 @@ import {
   checkUnsortedWarnings,
   fillOrders,
 } from "../../../tests/support/suites/compound_indexes.ts";
+import { SLOW_QUERY_ROWS } from "../../../os/store/driver.ts";
 import { SqliteKv } from "./sqlite.ts";
 import { searchEntries } from "../../../os/store/internal/memory_search.ts";
 import { compileQuery } from "../../../os/store/internal/query.ts";
@@ -70,23 +71,24 @@ test("an index of several fields is built in slices beside writes, and is not us
   await fillOrders(store);
   const query = compileQuery("orders", { where: { customer: "large" }, order: "-at", limit: 30 });
   const check = async () => {
-    const page = await store.find(query);
+    let rowsRead = 0;
+    const page = await store.find(query, {}, (rows) => rowsRead = rows);
     assert.deepEqual(
       keysOf(page),
       keysOf(searchEntries(await Array.fromAsync(store.list("orders/")), query)),
     );
-    return page;
+    return rowsRead;
   };
   let isBuilt = false, writes = 0;
   const building = store.index("orders", "customer,at").then(() => isBuilt = true);
   for (; !isBuilt; writes++) {
     const value = writes % 3 === 0 ? null : utf8(JSON.stringify({ customer: "large", at: 20_000 + writes }));
     await store.commit([{ key: `orders/${writes * 997 % 12_000}`, value }]);
-    if (writes === 2) assert.ok((await check()).rowsRead > 0);
+    if (writes === 2) assert.ok(await check() >= SLOW_QUERY_ROWS);
   }
   await building;
   assert.ok(writes > 2, `${writes} writes`);
-  assert.equal((await check()).rowsRead, undefined);
+  assert.ok(await check() < SLOW_QUERY_ROWS);
   assert.equal(
     await store.count(query),
     searchEntries(await Array.fromAsync(store.list("orders/")), { ...query, limit: 1e6 }).length,

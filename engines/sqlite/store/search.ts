@@ -22,8 +22,7 @@ import {
 import { readPage, type SelectPage } from "./pages.ts";
 import { NOT_EXPIRED_SQL } from "./table.ts";
 import { byUtf8, type KvEntry } from "../../../os/store/kv.ts";
-import type { DbCondition, DbFilter, DbItem, DbQuery } from "../../../os/store/db.ts";
-import { type Page, withRowsRead } from "../../../os/store/driver.ts";
+import type { DbCondition, DbFilter, DbItem, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
@@ -89,7 +88,11 @@ export class SqliteSearch {
   }
 
   /** Returns a page of entries. */
-  *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, Page<KvEntry>> {
+  *find(
+    { offset = 0, after, ...query }: DbQuery,
+    now: number,
+    onRowsRead?: OnRowsRead,
+  ): Generator<void, readonly KvEntry[]> {
     for (let rowsToSkip = offset; rowsToSkip > 0; rowsToSkip -= MAX_SKIPPED_ROWS) {
       const limit = Math.min(rowsToSkip, MAX_SKIPPED_ROWS);
       const skipQuery: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };
@@ -101,7 +104,8 @@ export class SqliteSearch {
     }
     const search = new QueryExecution(this.#database, { ...query, after }, now);
     const { rows } = yield* search.run();
-    return withRowsRead(rows.map(({ key, value, revision }) => ({ key, value, revision })), search.read);
+    onRowsRead?.(search.read);
+    return rows.map(({ key, value, revision }) => ({ key, value, revision }));
   }
 
   /** Counts entries. */

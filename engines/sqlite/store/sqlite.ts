@@ -12,7 +12,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { missingTables, type SqlDatabase, writeAtomically } from "../../../runtime/base/system/database.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
-import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import type { Db, DbFilter, DbQuery, OnRowsRead } from "../../../os/store/db.ts";
 import { SqlStore, SqlUniqueFields } from "../../../os/store/sql.ts";
 import { buildIndex, findIndex } from "./indexes.ts";
 import { SqliteSearch } from "./search.ts";
@@ -246,10 +246,10 @@ export class SqliteKv extends SqlStore implements Db, WithOrigin {
     };
   }
 
-  async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
+  async find(query: DbQuery, options?: KvOptions, onRowsRead?: OnRowsRead): Promise<readonly KvEntry[]> {
     await this.#loop.next();
     const { search } = this.#currentFile() ?? await this.#open();
-    return await this.#inSlices(search.find(query, this.#system.clock.wall()), options);
+    return await this.#inSlices(search.find(query, this.#system.clock.wall(), onRowsRead), options);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {

@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { Db, DbFilter, DbQuery } from "../../store/db.ts";
+import type { Db, DbFilter, DbQuery, OnRowsRead } from "../../store/db.ts";
 import type { KvEntry, KvOptions } from "../../store/kv.ts";
 import { cursorPositionOf, QUERY_LIMITS, searchEntries } from "../../store/search.ts";
 
@@ -16,12 +16,17 @@ type Where = DbFilter["where"];
 const SKIP_PAGE_SIZE = 256;
 
 /** Runs {@link Db.find} for a query whose lists of values may have any length. */
-export async function findInParts(db: Db, query: DbQuery, options: KvOptions): Promise<readonly KvEntry[]> {
+export async function findInParts(
+  db: Db,
+  query: DbQuery,
+  options: KvOptions,
+  onRowsRead: OnRowsRead,
+): Promise<readonly KvEntry[]> {
   const splitConditions = splitLists(query.where);
   // Do not split the query if only the store knows the order of its keys, because the pages could not be merged. With
   // Cassandra behind `muon:`, the parsed values therefore count towards the limit of 1,000 values.
   if (splitConditions.length === 1 || db.can.keyOrder === false) {
-    return await db.find(query, options);
+    return await db.find(query, options, onRowsRead);
   }
   // Drop the `bytes` limit: with it, the page of one part might end before rows that belong in the merged page.
   const { offset = 0, bytes: _, ...baseQuery } = query;

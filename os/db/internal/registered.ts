@@ -23,7 +23,7 @@ import {
 } from "../../store/kv.ts";
 import { WatchRunner } from "../../store/driver.ts";
 import { DB_STORE_KIND } from "../databases.ts";
-import type { Db, DbField, DbFilter, DbQuery } from "../../store/db.ts";
+import type { Db, DbField, DbFilter, DbQuery, OnRowsRead } from "../../store/db.ts";
 import { addIndex, addUnique, checkStoreSupportsQuery } from "../../store/search.ts";
 import { type DbNode, RegisteredDbAddress } from "./registered_address.ts";
 
@@ -135,8 +135,8 @@ class RegisteredDb implements Db {
     return this.#watches.run(({ signal }) => this.#readItems((db) => db.watch(prefix, { signal })), options);
   }
 
-  find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return this.#runSearch(query, (db) => db.find(query, options), options);
+  find(query: DbQuery, options?: KvOptions, onRowsRead?: OnRowsRead): Promise<readonly KvEntry[]> {
+    return this.#runSearch(query, (db) => db.find(query, options, onRowsRead), options);
   }
 
   count(filter: DbFilter, options?: KvOptions): Promise<number> {

@@ -15,7 +15,7 @@ import {
 } from "../../store/search.ts";
 import type { Db, DbCondition, DbQuery } from "../../store/db.ts";
 import type { KvEntry, KvOptions } from "../../store/kv.ts";
-import { type Page, SLOW_QUERY_ROWS } from "../../store/driver.ts";
+import { SLOW_QUERY_ROWS } from "../../store/driver.ts";
 import { isMultiValueCondition } from "../../store/sql.ts";
 import { type DeclaredIndexes, type QueryAdvice, queryAdviceFor, type QueryOrCount } from "./query_advice.ts";
 
@@ -41,7 +41,9 @@ const ADVICE_TEXTS = {
 interface CompletedSearch {
   readonly query: QueryOrCount;
   /** The page of rows, or the count. */
-  readonly result: Page<KvEntry> | number;
+  readonly result: readonly KvEntry[] | number;
+  /** The store has read at least this many rows. @default {0} */
+  readonly rowsRead?: number;
   /** How long the search took, in ms. */
   readonly durationMs: number;
 }
@@ -68,9 +70,8 @@ export class SlowQueryDetector {
 
   /** Examines a completed query or count, and warns if it was slow. Any probe queries run in the background. */
   warnIfSlow({ name }: Db, completed: CompletedSearch): void {
-    const { query, result, durationMs } = completed;
-    const isSlow = typeof result !== "number" &&
-      (result.rowsRead ?? 0) - neededRows(completed) >= SLOW_QUERY_ROWS;
+    const { query, rowsRead = 0, durationMs } = completed;
+    const isSlow = rowsRead - neededRows(completed) >= SLOW_QUERY_ROWS;
     const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
       SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
     if (!isSlow && !(durationMs >= PROBE_THRESHOLDS.slow && needsProbe)) return;

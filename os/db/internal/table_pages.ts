@@ -99,13 +99,11 @@ export class TablePages {
     return this.use("find", async (db, options) => {
       this.#checkQuery(db, query);
       const startedAt = this.#now();
-      const entries = await findInParts(
-        db,
-        db.name === "muon" ? query : { ...query, bytes: PAGE_BYTES },
-        options,
-      );
+      const limitedQuery = db.name === "muon" ? query : { ...query, bytes: PAGE_BYTES };
+      let rowsRead = 0;
+      const entries = await findInParts(db, limitedQuery, options, (rows) => rowsRead = rows);
       const durationMs = this.#now() - startedAt;
-      if (warnsIfSlow) this.#slowQueries?.warnIfSlow(db, { query, result: entries, durationMs });
+      if (warnsIfSlow) this.#slowQueries?.warnIfSlow(db, { query, result: entries, rowsRead, durationMs });
       return {
         entries,
         isFull: entries.length >= query.limit || valueBytesOf(entries) >= PAGE_BYTES,

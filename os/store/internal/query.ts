@@ -81,6 +81,9 @@ export type AnyQuery = Query<Record<string, Scalar>>;
 /** The maximum numbers of fields in `where`, and of values in `in`. */
 export const QUERY_LIMITS = { fields: 16, values: 1_000 } as const;
 
+/** The number of unneeded rows that a query may read for one page before muon warns. */
+export const SLOW_QUERY_ROWS = 2_000;
+
 /** Matches an ISO date with a time, and its beginnings from the year on. */
 const ISO_BEGINNING =
   /^\d{4}(-((0[1-9]|1[0-2])(-((0[1-9]|[12]\d|3[01])(T(\d\d[\d:.]*(Z|[+-][\d:]+)?)?)?)?)?)?)?$/;
