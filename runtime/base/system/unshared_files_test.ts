@@ -7,6 +7,7 @@ import { z } from "zod";
 import { connect, createService, system } from "../../../mod.ts";
 import { config, kv, lock, table } from "../../../os/mod.ts";
 import { configStore } from "../../../os/config/store.ts";
+import { createMemoryBroker } from "../../broker/memory/memory.ts";
 import { createMemoryRegistry } from "../../registry/memory/memory.ts";
 
 const POD = { KUBERNETES_SERVICE_HOST: "127.0.0.1" };
@@ -45,6 +46,13 @@ test("a script on Deno Deploy may not use a default file, and the error names DA
     await assert.rejects(async () => await mesh.use(sold).set("tea", 1), /MUON_KV to .*DATABASE_URL/);
     await assert.rejects(mesh.publish("a", {}), /MUON_BROKER to .*DATABASE_URL/);
   }
+});
+
+test("a pod may use a broker that is frozen", async () => {
+  const options = await processWith(POD);
+  await using broker = Object.freeze(createMemoryBroker({ system: options.system }));
+  await using mesh = await connect({ ...options, broker });
+  assert.equal((await mesh.publish("a", {})).accepted, 0);
 });
 
 test("a pod may use the files that it names", async () => {
