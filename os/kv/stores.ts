@@ -42,7 +42,7 @@ import { IsolateCopies } from "./internal/isolate_copies.ts";
 import { OPERATION_TIMEOUT, TimedOperation, type TimeoutState } from "./internal/timed_operation.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
-import type { CheckedEvent } from "../outbox/check_event.ts";
+import { type CheckedEvent, checkEvent } from "../outbox/check_event.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { KeyMutexes } from "./key_mutexes.ts";
 import { OpenLoops } from "./open_loops.ts";
@@ -184,11 +184,11 @@ export class Store {
 
   /** Runs the interceptors for a captured event, and checks it. The result is `undefined` if they have dropped it. */
   checkEvent(event: CapturedEvent, parent: Parent | undefined): CheckedEvent | Promise<CheckedEvent> {
-    return this.#outbox.checkEvent(event, parent);
+    return checkEvent(event, { context: this.#context, parent });
   }
 
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */
-  publication(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
+  publication(event: CapturedEvent, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
   }
 
@@ -205,7 +205,7 @@ export class Store {
    */
   commitWithEvent(event: EventToPublish, stepsWith: (publication: KvStep) => KvStep[]): Promise<boolean> {
     return this.use(async (kv, options) => {
-      const publication = this.publication(event, undefined);
+      const publication = this.publication(this.take(event), undefined);
       for (const steps = stepsWith(publication); steps.length > 0;) {
         const batch = steps.splice(0, kv.can.steps);
         const revision = await kv.commit(batch, options);

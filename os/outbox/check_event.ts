@@ -74,7 +74,8 @@ function interceptAndCheck(
       id,
       metadata: result.metadata,
     };
-    return !hasNewToken || writer.isSynchronous || event.form.external || !hasCredentials(result.metadata)
+    const { isExternal } = prepared.settings;
+    return !hasNewToken || writer.isSynchronous || isExternal || !hasCredentials(result.metadata)
       ? check(interceptedEvent, writer)
       : use(eventCredentials).seal(result.metadata, parent?.invocation)
         .then((sealed) => check({ ...interceptedEvent, sealed }, writer));

@@ -477,10 +477,8 @@ class DatabaseOutboxImpl {
   #encodeEvent(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#serverCall };
     const waitingEvent = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
-    processOf(encodeOptions.context).publisher?.countWritten(
-      waitingEvent.topic,
-      encodeOptions.parent?.invocation?.service,
-    );
+    const writer = this.#serverCall?.invocation?.service;
+    processOf(encodeOptions.context).publisher?.countOutbox(waitingEvent.topic, "written", writer);
     const service = encodeOptions.servicesWithOwnLane.find((name) =>
       name === waitingEvent.header[WRITER_HEADER]
     );

@@ -17,7 +17,6 @@ import { captureContext, type RunInContext } from "../../runtime/base/system/asy
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { Closing } from "../../runtime/base/util/closing.ts";
-import { type CheckedEvent, checkEvent } from "./check_event.ts";
 import { Relay } from "./relay/relay.ts";
 import {
   type CapturedEvent,
@@ -114,20 +113,12 @@ export class StoreOutbox implements AsyncDisposable {
     });
   }
 
-  /** Runs the interceptors for a captured event, and checks it. See {@link checkEvent}. */
-  checkEvent(event: CapturedEvent, parent: Parent | undefined): CheckedEvent | Promise<CheckedEvent> {
-    return checkEvent(event, { context: this.#context, parent });
-  }
-
   /**
    * Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after that commit has
    * succeeded.
    */
-  step(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
-    const waitingEvent = encodeWaitingEvent("prepared" in event ? event : this.captureEvent(event), {
-      context: this.#context,
-      parent,
-    });
+  step(event: CapturedEvent, parent: Parent | undefined): KvStep {
+    const waitingEvent = encodeWaitingEvent(event, { context: this.#context, parent });
     const withdraws = waitingEvent.at !== undefined && waitingEvent.id === event.options.id &&
       mayHoldTimer(processOf(this.#context).broker, waitingEvent.topic);
     const step = this.#kvStepFor(withdraws ? withWithdrawal(waitingEvent) : waitingEvent, parent);
@@ -157,7 +148,8 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
-    processOf(this.#context).publisher?.countWritten(...this.#uncountedEvents.get(value!)!);
+    const [topic, writer] = this.#uncountedEvents.get(value!)!;
+    processOf(this.#context).publisher?.countOutbox(topic, "written", writer);
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;

@@ -114,7 +114,7 @@ test("a tool publishes its own event if the store has no transactions", async ()
   await using world = await start((clock) => inKv(clock, { steps: 1 }));
   const tool = await startTool(world, "a");
   const store = tool.mesh.use(stores).of("notes");
-  await store.use((kv) => kv.commit([store.publication(event("a", "changed"))]));
+  await store.use((kv) => kv.commit([store.publication(store.take(event("a", "changed")))]));
   await world.clock.advance(1_000);
   assert.deepEqual([tool.heard, (await tool.state()).lanes], [["changed"], []]);
 });

@@ -35,7 +35,7 @@ import { processOf } from "../../runtime/mesh/process.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { headersOfRecordFormat, type StoredRecordFormat } from "./internal/record_format.ts";
+import { headersOfRecordFormat } from "./internal/record_format.ts";
 
 /**
  * The header that holds the name of the service that wrote an event. Like all headers that begin with `Micro-Outbox`,
@@ -113,8 +113,6 @@ export function event<S extends StandardSchemaV1>(
 export interface CapturedEvent extends Omit<EventToPublish, "event"> {
   /** The event's value. Call its method `keep` before any `await`, so that the caller's later changes do not affect it. */
   readonly prepared: PreparedEvent;
-  /** The record settings that the outbox stores with the event. */
-  readonly form: StoredRecordFormat;
   /** The id that the interceptors have seen. @default {the option `id`, or a new id} */
   readonly id?: string;
   /** The event's metadata after the interceptors. @default {they have not run} */
@@ -139,7 +137,6 @@ export function captureEvent(
 ): CapturedEvent {
   const { broker } = processOf(context);
   const prepared = prepareEvent(event, { topic, options: options ?? {}, codecs, broker });
-  const { form, isExternal } = prepared.settings;
   const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
     options,
   );
@@ -147,7 +144,7 @@ export function captureEvent(
     optionsCopy.metadata = takeOptions(optionsCopy.metadata);
   }
   if (optionsCopy !== options && optionsCopy.at instanceof Date) optionsCopy.at = new Date(optionsCopy.at);
-  return { topic, prepared, options: optionsCopy, form: { ...form, ...isExternal && { external: true } } };
+  return { topic, prepared, options: optionsCopy };
 }
 
 /** A schema that accepts any value, for a topic that is known only by its name. */
@@ -170,7 +167,7 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaitingEvent(
-  { topic, prepared, options, form, id: interceptedId, metadata: intercepted, sealed }: CapturedEvent,
+  { topic, prepared, options, id: interceptedId, metadata: intercepted, sealed }: CapturedEvent,
   writer: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
@@ -190,7 +187,7 @@ export function encodeWaitingEvent(
   const id = interceptedId ?? options.id ?? uuid(entropy);
   checkEventId(id, 'Option "id" of an event');
   const mergedMetadata = intercepted ?? initialMetadataOf(options, writer.parent);
-  const isExternal = form.external === true;
+  const { form, isExternal } = prepared.settings;
   const withoutCredentials = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
     stripCredentials(headers, { use, isExternal });
   const { metadata, account }: Sealed = isExternal
@@ -206,9 +203,11 @@ export function encodeWaitingEvent(
     header: {
       ...metadata.without(OCCURRENCE_HEADER).toJSON(),
       ...header,
-      ...headersOfRecordFormat(
-        form.headers === undefined ? form : { ...form, headers: withoutCredentials(form.headers) },
-      ),
+      ...headersOfRecordFormat({
+        ...form,
+        ...form?.headers && { headers: withoutCredentials(form.headers) },
+        ...isExternal && { external: true },
+      }),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
       ...intercepted !== undefined && { [INTERCEPTED_HEADER]: "1" },
     },

@@ -146,7 +146,6 @@ export class MeshCore implements Mesh, Outgoing {
       codecs,
       system,
       recorder,
-      log,
       interceptors: options.callInterceptors ?? [],
       use,
       outboxes: () => this.#outboxesWithTimers(),

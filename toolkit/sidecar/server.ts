@@ -389,12 +389,8 @@ export class SidecarServer {
     try {
       const event = JSON_CODEC.decode(body!) ?? {};
       const { service } = this.#options;
-      const { id, accepted } = await publishAs(service, publisher?.account, {
-        topic,
-        event,
-        metadata,
-        signal,
-      });
+      const publication = { topic, event, metadata, signal };
+      const { id, accepted } = await publishAs(service, publisher?.account, publication);
       call.reply(JSON_CODEC.encode({ id, accepted }));
     } catch (error) {
       call.fail(errorForClient(error));

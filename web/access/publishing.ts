@@ -65,10 +65,8 @@ export async function publishAs(
   account: string | undefined,
   { topic, event, ...given }: { readonly topic: string; readonly event: unknown } & PublishOptions,
 ): Promise<Receipt> {
-  const options = {
-    ...given,
-    metadata: await metadataToPublish(mesh, Metadata.from(given.metadata), account),
-  };
+  const metadata = await metadataToPublish(mesh, Metadata.from(given.metadata), account);
+  const options = { ...given, metadata };
   if (account === undefined) return await mesh.publish(topic, event, options);
   const publisher = mesh.use(PUBLISHER);
   const keepsCredentials = mesh.use(eventCredentials).keep;

@@ -24,7 +24,6 @@ import type { Handler, Interceptor, Invocation } from "../../base/model/intercep
 import { refuseRepeatedEffect } from "../../base/model/repeated_function.ts";
 import { takeOptions } from "../../base/model/passed_value.ts";
 import type { Metadata } from "../../base/model/metadata.ts";
-import type { Logger } from "../../base/log/log.ts";
 import type { System } from "../../base/system/platform.ts";
 import { checkNames } from "../../base/model/policy.ts";
 import { schemaProblem } from "../../base/schema/schema.ts";
@@ -66,8 +65,6 @@ export interface PublisherOptions {
   readonly system: System;
   /** Records the events of sampled traces, and those that fail. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
-  /** Log. */
-  readonly log: Logger;
   /** Run around each publication, outermost first. */
   readonly interceptors: readonly Interceptor[];
   /** Returns a resource, for interceptors. */
@@ -90,7 +87,7 @@ const PUBLISH_OPTIONS: Readonly<Record<keyof PublishOptions, true>> = {
   at: true,
 };
 
-/** @throws {TypeError} If the topic's name is invalid or a pattern, or its schema is none. */
+/** @throws {TypeError} If the topic's name is invalid or a pattern, or its schema is invalid. */
 function checkedTopic(topic: string | Topic): EventTopic {
   const name = typeof topic === "string" ? topic : topic?.name;
   checkTopicName(name);
@@ -196,9 +193,12 @@ export class Publisher {
     return this.#stats.values();
   }
 
-  /** Counts an event that this process has written to an outbox. `writer` is the service whose handler wrote it. */
-  countWritten(topic: string, writer: string | undefined): void {
-    this.#countOutbox(topic, "written", writer);
+  /** Counts an event that this process has written to an outbox, or has published from an outbox. */
+  countOutbox(topic: string, what: "written" | "relayed", writer?: string): void {
+    const counts = this.#stats.of(topic, false);
+    counts.senders.count(writer);
+    counts.outbox ??= { written: 0, relayed: 0 };
+    counts.outbox[what]++;
   }
 
   /**
@@ -219,7 +219,7 @@ export class Publisher {
     }
   }
 
-  /** Checks the arguments of {@link Publisher.publish}, and prepares the event. */
+  /** Checks the arguments of `publish`, and prepares the event. Send it at once, before its value can change. */
   prepare(givenTopic: string | Topic, event: unknown, given?: PublishOptionsWithParent): PreparedEvent {
     const { broker, codecs } = this.#options;
     const topic = checkedTopic(givenTopic);
@@ -231,7 +231,7 @@ export class Publisher {
     return prepareEvent(event, { topic, options, codecs, contentType: options.contentType, broker });
   }
 
-  /** Sends an event through the interceptors to the broker, and records the outcome. Call it before any `await`. */
+  /** Sends an event through the interceptors to the broker, and records the outcome. */
   async send(prepared: PreparedEvent, provenance: Provenance = FROM_PROGRAM): Promise<Receipt> {
     const { system, recorder } = this.#options;
     const { topic: { name }, options } = prepared.settings;
@@ -244,10 +244,8 @@ export class Publisher {
       : undefined;
     const started = system.clock.now();
     try {
-      const receipt = await this.#intercept(
-        sending,
-        span === undefined ? metadata : withinSpan(metadata, span),
-      );
+      const tracedMetadata = span === undefined ? metadata : withinSpan(metadata, span);
+      const receipt = await this.#intercept(sending, tracedMetadata);
       const { stats, senders } = this.#stats.of(name, receipt?.accepted > 0);
       stats.ok++;
       senders.count(service);
@@ -267,7 +265,7 @@ export class Publisher {
         ? ofCall(error instanceof RefusedMessage || error instanceof WrongBrokerError ? error : error.at({}))
         : error;
     } finally {
-      if (provenance.isRelayed) this.#countOutbox(name, "relayed");
+      if (provenance.isRelayed) this.countOutbox(name, "relayed");
     }
   }
 
@@ -296,13 +294,6 @@ export class Publisher {
       if (!hasOutbox || MuonError.from(result.reason).status !== "unimplemented") throw result.reason;
     }
     return false;
-  }
-
-  #countOutbox(topic: string, what: "written" | "relayed", writer?: string): void {
-    const counts = this.#stats.of(topic, false);
-    counts.senders.count(writer);
-    counts.outbox ??= { written: 0, relayed: 0 };
-    counts.outbox[what]++;
   }
 
   /** Refuses an event that cannot be sent here and now, and fixes its identity and its time. */

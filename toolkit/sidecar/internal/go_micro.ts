@@ -107,11 +107,7 @@ export async function publishRaw(
     forwardableHeadersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
   );
   const body = await readBody(request, READ_BODY_OPTIONS);
-  const publishedMetadata = await metadataToPublish(
-    service,
-    requestMetadata,
-    publisher?.account,
-  );
+  const publishedMetadata = await metadataToPublish(service, requestMetadata, publisher?.account);
   const { metadata, account } = publisher?.account === undefined && hasCredentials(publishedMetadata)
     ? await service.use(eventCredentials).seal(publishedMetadata, undefined)
     : { metadata: publishedMetadata, account: publisher?.account };
