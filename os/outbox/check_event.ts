@@ -10,20 +10,25 @@ import { eventCredentials, hasCredentials } from "../../runtime/events/credentia
 import {
   eventInvocation,
   initialMetadataOf,
-  type InterceptedEvent,
-  interceptStoredEvent,
+  interceptEvent,
+  type PreparedEvent,
 } from "../../runtime/events/preparation.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { asProgramsFault } from "../../runtime/base/model/errors.ts";
+import type { Handler, Invocation } from "../../runtime/base/model/interceptor.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
+import { captureContext } from "../../runtime/base/system/async_context.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import type { CapturedEvent } from "./waiting_event.ts";
 
 /** An event that can be encoded, or `undefined` if an interceptor has dropped it. */
 export type CheckedEvent = CapturedEvent | undefined;
+
+/** The topic and the metadata with which the last interceptor has passed an event on. */
+type InterceptedEvent = Pick<Invocation, "endpoint" | "metadata">;
 
 /** Who writes an event. */
 export interface EventWriter {
@@ -54,15 +59,14 @@ function interceptAndCheck(
   writer: EventWriter,
 ): CheckedEvent | Promise<CheckedEvent> {
   const { topic, prepared } = event;
-  const { context: { system: { entropy, platform }, log, use }, parent } = writer;
-  const { callInterceptors: interceptors = [] } = processOf(writer.context);
+  const { context, context: { use }, parent } = writer;
+  const { callInterceptors: interceptors = [] } = processOf(context);
   checkTopicName(topic?.name);
   const metadata = initialMetadataOf(event.options, parent);
   if (interceptors.length === 0) return check({ ...event, metadata }, writer);
-  const id = event.options.id ?? uuid(entropy);
+  const id = event.options.id ?? uuid(context.system.entropy);
   const invocation = eventInvocation(topic.name, { metadata, parent, signal: parent?.signal, use });
-  const receipt = { id, accepted: 1 };
-  const interception = interceptStoredEvent(invocation, { interceptors, prepared, receipt, platform, log });
+  const interception = interceptUntilPassedOn(invocation, { id, prepared, context });
   const checkIntercepted = (result: InterceptedEvent | undefined): CheckedEvent | Promise<CheckedEvent> => {
     if (result === undefined) return undefined;
     checkTopicName(result.endpoint);
@@ -87,6 +91,39 @@ function interceptAndCheck(
     `One of the callInterceptors waits before it passes on the event for ${topic.name}`,
     '. Call next before the first await if call.kind is "event"',
   );
+}
+
+/**
+ * Runs the interceptors for an event, until they have passed it on. Returns `undefined` if
+ * they end without that, and so drop the event. Returns a promise only if an interceptor waits before either.
+ */
+function interceptUntilPassedOn(
+  invocation: Invocation,
+  { id, prepared, context }: {
+    readonly id: string;
+    readonly prepared: PreparedEvent;
+    readonly context: ResourceContext;
+  },
+): InterceptedEvent | undefined | Promise<InterceptedEvent | undefined> {
+  const { promise, resolve, reject } = Promise.withResolvers<InterceptedEvent | undefined>();
+  let intercepted: InterceptedEvent | undefined;
+  const store: Handler = ({ endpoint, metadata }) => {
+    prepared.keep();
+    resolve(intercepted ??= { endpoint, metadata });
+    return Promise.resolve({ id, accepted: 1 });
+  };
+  const handle = interceptEvent(processOf(context).callInterceptors!, store, { invocation, prepared });
+  // Keep a value that an interceptor enters in an `AsyncLocalStorage` from the code after the write.
+  const result = captureContext(context.system.platform)(handle, invocation);
+  if (!isPromise(result)) return intercepted;
+  result.then(() => resolve(undefined), (error) => {
+    if (intercepted === undefined) return reject(error);
+    context.log.error("an interceptor has failed after it passed on the event of a write", {
+      topic: invocation.endpoint,
+      error,
+    });
+  });
+  return intercepted ?? promise;
 }
 
 function check(

@@ -5,11 +5,7 @@
  */
 
 export { decodeEvent, FORMAT_HEADER, metadataOf } from "./internal/event_codec.ts";
-export {
-  eventInvocation,
-  type InterceptedEvent,
-  interceptStoredEvent,
-} from "./internal/event_interceptors.ts";
+export { eventInvocation, interceptEvent } from "./internal/event_interceptors.ts";
 export { checkGuarantees } from "./internal/guarantees.ts";
 export { initialMetadataOf, type PreparedEvent, prepareEvent } from "./internal/prepared_event.ts";
 export type { RecordForm } from "./internal/record_options.ts";

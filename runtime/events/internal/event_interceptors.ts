@@ -4,16 +4,11 @@
  * @module
  */
 
-import type { Receipt } from "../../base/model/call.ts";
 import { Values } from "../../base/model/context.ts";
 import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
 import type { Metadata } from "../../base/model/metadata.ts";
 import { interceptPassed } from "../../base/model/passed_value.ts";
 import type { Parent } from "../../server/server_call.ts";
-import { captureContext } from "../../base/system/async_context.ts";
-import type { Logger } from "../../base/log/log.ts";
-import type { Platform } from "../../base/system/platform.ts";
-import { isPromise } from "../../base/util/async.ts";
 import type { PreparedEvent } from "./prepared_event.ts";
 
 /** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */
@@ -79,51 +74,4 @@ export function interceptEvent(
       return prepared;
     },
   });
-}
-
-/** The topic and the metadata with which the last interceptor has passed an event on. */
-export type InterceptedEvent = Pick<Invocation, "endpoint" | "metadata">;
-
-/** Options of {@link interceptStoredEvent}. */
-export interface StoredEventInterception {
-  /** The interceptors, outermost first. */
-  readonly interceptors: readonly Interceptor[];
-  /** The event's value, which an interceptor may change. */
-  readonly prepared: PreparedEvent;
-  /** What `next` gives the interceptors. */
-  readonly receipt: Receipt;
-  /** Keeps a value that an interceptor enters in an `AsyncLocalStorage` from the code after the write. */
-  readonly platform: Platform;
-  /** Logs an interceptor that fails after it has passed the event on. */
-  readonly log: Logger;
-}
-
-/**
- * Runs the interceptors for an event that is stored with a write, until they have passed it on. Returns `undefined` if
- * they end without that, and so drop the event. Returns a promise only if an interceptor waits before either.
- */
-export function interceptStoredEvent(
-  invocation: Invocation,
-  { interceptors, prepared, receipt, platform, log }: StoredEventInterception,
-): InterceptedEvent | undefined | Promise<InterceptedEvent | undefined> {
-  const { promise, resolve, reject } = Promise.withResolvers<InterceptedEvent | undefined>();
-  let intercepted: InterceptedEvent | undefined;
-  const store: Handler = ({ endpoint, metadata }) => {
-    prepared.keep();
-    resolve(intercepted ??= { endpoint, metadata });
-    return Promise.resolve(receipt);
-  };
-  const result = captureContext(platform)(
-    interceptEvent(interceptors, store, { invocation, prepared }),
-    invocation,
-  );
-  if (!isPromise(result)) return intercepted;
-  result.then(() => resolve(undefined), (error) => {
-    if (intercepted === undefined) return reject(error);
-    log.error("an interceptor has failed after it passed on the event of a write", {
-      topic: invocation.endpoint,
-      error,
-    });
-  });
-  return intercepted ?? promise;
 }
