@@ -15,7 +15,6 @@ import {
   checkDefaultFile,
   losesDefaultFiles,
   markMultiHost,
-  unnamedStoreError,
 } from "../../runtime/base/system/unshared_files.ts";
 import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
@@ -498,4 +497,15 @@ export function namedStoreCheck(name: string, bucket: string): Resource<void> & 
       }
     },
   };
+}
+
+/** Returns the error for a use of the store by an exposed process that has named none. */
+function unnamedStoreError(exposure: string): MuonError {
+  return new MuonError(
+    "failed_precondition",
+    `This process ${exposure}, so it must name its store. Set MUON_KV or --kv to a server that all replicas share, ` +
+      "such as postgres://HOST/DATABASE. For a single replica on a disk that lasts, MUON_KV=sqlite: keeps the default " +
+      "file and its data",
+    { id: "muon.service", notProcessed: true },
+  );
 }

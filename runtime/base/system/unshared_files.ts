@@ -29,15 +29,6 @@ export function exposureOfPorts(
   return port && `listens beyond loopback (${port.setting})`;
 }
 
-/** Returns the error for a use of the store by an exposed process that has named none. */
-export function unnamedStoreError(exposure: string): MuonError {
-  return refusal(
-    `This process ${exposure}, so it must name its store. Set MUON_KV or --kv to a server that all replicas share, ` +
-      "such as postgres://HOST/DATABASE. For a single replica on a disk that lasts, MUON_KV=sqlite: keeps the default " +
-      "file and its data",
-  );
-}
-
 /** Tells a broker or a store that its process is meant for several hosts, unless its plugin has frozen it. */
 export function markMultiHost(part: { isMultiHost?: boolean }): void {
   if (Object.isExtensible(part)) part.isMultiHost = true;
@@ -51,16 +42,11 @@ export function markMultiHost(part: { isMultiHost?: boolean }): void {
 export function checkDefaultFile(file: keyof typeof DEFAULT_FILES, platform: Pick<Platform, "env">): void {
   if (!losesDefaultFiles(platform)) return;
   const { harm, flag, variable } = DEFAULT_FILES[file];
-  throw refusal(
-    isOnDenoDeploy(platform)
-      ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
-      : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
-        "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH",
-  );
-}
-
-function refusal(detail: string): MuonError {
-  return new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
+  const detail = isOnDenoDeploy(platform)
+    ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
+    : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
+      "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH";
+  throw new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
 }
 
 /** Whether a process runs on Deno Deploy, either as an instance or as a command before the deployment. */
