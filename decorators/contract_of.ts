@@ -10,9 +10,9 @@ import { errorsProblem } from "../runtime/base/model/error_options.ts";
 import { valueText } from "../runtime/base/model/errors.ts";
 import { checkNames } from "../runtime/base/model/policy.ts";
 import { schemaProblem } from "../runtime/base/schema/schema.ts";
-import { WORKFLOW_CONTRACT_OPTIONS } from "./workflow_contract.ts";
 import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
 import type { MissingFieldFinder } from "./internal/missing_fields.ts";
+import type { WorkflowContract } from "./workflow_contract.ts";
 import type { Problems } from "./problems.ts";
 import { readable } from "./internal/readable.ts";
 
@@ -85,3 +85,14 @@ export function validEntriesOf<T>(
 function isObject(value: unknown): boolean {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
+
+/** The names of the options of a {@link WorkflowContract}. */
+export const WORKFLOW_CONTRACT_OPTIONS: readonly (keyof WorkflowContract)[] = [
+  "input",
+  "output",
+  "errors",
+  "signals",
+  "description",
+  "http",
+  "expose",
+];

@@ -30,14 +30,3 @@ export interface WorkflowContract {
    */
   readonly expose?: readonly WorkflowOperation[];
 }
-
-/** The names of the options of a {@link WorkflowContract}. */
-export const WORKFLOW_CONTRACT_OPTIONS: readonly (keyof WorkflowContract)[] = [
-  "input",
-  "output",
-  "errors",
-  "signals",
-  "description",
-  "http",
-  "expose",
-];

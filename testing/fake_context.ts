@@ -5,7 +5,7 @@
  */
 
 import { uniqueIdOf } from "../runtime/broker/rules.ts";
-import { ACCOUNT, type VerifiedAccount } from "../runtime/server/account.ts";
+import { ACCOUNT, type VerifiedAccount } from "../runtime/server/guard.ts";
 import type { PublishOptions } from "../runtime/base/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/base/model/context.ts";
 import { DECLARED_ERROR_DETAIL } from "../runtime/base/model/declared_detail.ts";

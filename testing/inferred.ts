@@ -16,4 +16,4 @@ export type { EventLoop } from "./event_loop.ts";
 export type { Channel, NetworkFaults } from "./network_faults.ts";
 export type { VirtualLink } from "./virtual_link.ts";
 export type { Upload } from "../runtime/base/model/http_route.ts";
-export type { VerifiedAccount } from "../runtime/server/account.ts";
+export type { VerifiedAccount } from "../runtime/server/guard.ts";

@@ -10,7 +10,8 @@ import {
   type ServiceDefinition,
 } from "../../runtime/base/model/definition.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/base/model/interceptor.ts";
-import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../workflow_contract.ts";
+import { WORKFLOW_CONTRACT_OPTIONS } from "../contract_of.ts";
+import type { WorkflowContract } from "../workflow_contract.ts";
 import type { Problems } from "../problems.ts";
 
 /** What the members of an implementing class declare. It does not include the options of `@Service`. */

@@ -5,7 +5,6 @@
  */
 
 import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
-import { hasHttpRoutes } from "../../runtime/base/model/http_route.ts";
 import { missingWebMessage, type Web } from "../../runtime/service/web.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import type { Platform } from "../../runtime/base/system/platform.ts";
@@ -38,4 +37,9 @@ export async function defaultSiteOf(
   if (!hasHttpRoutes(services)) return undefined;
   if (loaders.routes === undefined) throw missingPartError("A method has an http route", "withRoutes");
   return (await importApart(loaders.routes)).defineWeb();
+}
+
+/** Whether any endpoint of the services declares a route. */
+export function hasHttpRoutes(services: readonly ServiceDefinition[]): boolean {
+  return services.some(({ endpoints }) => endpoints.some(({ http }) => http !== undefined));
 }

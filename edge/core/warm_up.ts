@@ -10,7 +10,7 @@
 
 import type { Context } from "../../runtime/base/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
-import { hasHttpRoutes } from "../../runtime/base/model/http_route.ts";
+import { hasHttpRoutes } from "./site.ts";
 import type { AnySchema } from "../../runtime/base/schema/schema.ts";
 import type { Handled } from "../../runtime/server/served.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";

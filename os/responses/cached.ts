@@ -4,7 +4,7 @@
  * @module
  */
 
-import { issuerOf } from "../../runtime/server/account.ts";
+import { issuerOf } from "../auth/account_issuer.ts";
 import type { Context, Topic } from "../../runtime/base/model/context.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { messageOf, valueText } from "../../runtime/base/model/errors.ts";

@@ -5,7 +5,8 @@
  */
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
-import { ACCOUNT, issuerOf } from "../../runtime/server/account.ts";
+import { ACCOUNT, type ShortcutTarget } from "../../runtime/server/guard.ts";
+import { issuerOf } from "../auth/account_issuer.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import { isOfCall, MuonError, originOf, valueText } from "../../runtime/base/model/errors.ts";
 import { isRaisedByMuon } from "../../runtime/base/model/own_errors.ts";
@@ -21,7 +22,6 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/
 import { checkNames } from "../../runtime/base/model/policy.ts";
 import { asReply } from "../../runtime/server/server.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import type { ShortcutTarget } from "../../runtime/server/guard.ts";
 import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./internal/claims.ts";
 import { digest } from "./digest.ts";
 import { replayResponse, watchMetadata } from "./internal/response.ts";

@@ -10,7 +10,7 @@ import type { EndpointDefinition } from "../../runtime/base/model/definition.ts"
 import { ownError } from "../../runtime/base/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import type { Invocation } from "../../runtime/base/model/interceptor.ts";
-import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
+import { MESH_ONLY } from "../../runtime/base/model/http_route.ts";
 import { WORKFLOW, WORKFLOW_OPERATION } from "./names.ts";
 import { WORKFLOW_OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { operationSchemasOf, RUN_ID } from "./internal/schemas.ts";

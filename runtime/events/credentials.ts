@@ -6,7 +6,7 @@
  */
 
 import { withoutHeaders } from "../broker/rules.ts";
-import { ACCOUNT, type VerifiedAccount } from "../server/account.ts";
+import { ACCOUNT, type VerifiedAccount } from "../server/guard.ts";
 import { hasToken } from "../config/authorization.ts";
 import { type ValueKey, valueKey } from "../base/model/context.ts";
 import type { Invocation } from "../base/model/interceptor.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { IGNORES_TOKEN } from "./account.ts";
+import { IGNORES_TOKEN } from "./guard.ts";
 import {
   type EndpointDefinition,
   pascalCase,

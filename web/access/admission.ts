@@ -5,10 +5,10 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER, IGNORES_TOKEN } from "../../runtime/server/account.ts";
+import { ACCOUNT_ISSUER } from "../../os/auth/account_issuer.ts";
+import { IGNORES_TOKEN, type Recheck } from "../../runtime/server/guard.ts";
 import type { Logger, Peer } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import type { Recheck } from "../../runtime/server/guard.ts";
 import type { BareRequest } from "../../runtime/base/http/host.ts";
 import {
   UNKNOWN_ADDRESS,

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER } from "../../runtime/server/account.ts";
+import { ACCOUNT_ISSUER } from "../../os/auth/account_issuer.ts";
 import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { IGNORES_TOKEN } from "../../runtime/server/account.ts";
+import { IGNORES_TOKEN } from "../../runtime/server/guard.ts";
 import { GUARDS } from "../../runtime/base/model/guard_description.ts";
 import type { Logger } from "../../runtime/base/log/log.ts";
 import {

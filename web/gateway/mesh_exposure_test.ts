@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { allow, allowPublic } from "../../os/mod.ts";
-import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
+import { MESH_ONLY } from "../../runtime/base/model/http_route.ts";
 import { inMemory } from "../../testing.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 import { meshExposureOf } from "./mesh_exposure.ts";

@@ -13,6 +13,7 @@ import {
   HTTP_DOWNLOAD,
   HTTP_EVENTS,
   HTTP_STATUS,
+  MESH_ONLY,
   UPLOAD_MAX_SIZE,
 } from "../../runtime/base/model/http_route.ts";
 import { GUARDS } from "../../runtime/base/model/guard_description.ts";
@@ -20,8 +21,7 @@ import { jsonHash, schemaHash } from "../../runtime/base/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/base/model/record/value_record.ts";
 import { ENDLESS } from "../../runtime/base/model/endless.ts";
 import { RESUME_BY } from "../../runtime/base/model/resume.ts";
-import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
-import { IGNORES_TOKEN } from "../../runtime/server/account.ts";
+import { IGNORES_TOKEN } from "../../runtime/server/guard.ts";
 
 export { isUnlisted };
 

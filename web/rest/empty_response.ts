@@ -31,3 +31,8 @@ export function responseToHead(response: BareAnswer): BareAnswer {
   const { length } = typeof body === "string" ? utf8(body) : body;
   return { ...response, headers: { ...headers, "content-length": String(length) }, body: null };
 }
+
+/** Whether HTTP forbids a body in a response with this status. */
+export function isBodiless(status: number): boolean {
+  return status === 204 || status === 205 || status === 304;
+}

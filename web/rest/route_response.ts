@@ -4,18 +4,13 @@
  * @module
  */
 
-import {
-  CHOSEN_STATUS,
-  DOWNLOAD_LENGTH,
-  isBodiless,
-  isChoosableStatus,
-} from "../../runtime/base/model/http_response.ts";
+import { CHOSEN_STATUS, DOWNLOAD_LENGTH, isChoosableStatus } from "../../runtime/base/model/http_response.ts";
+import { bodilessResponse, isBodiless, responseToHead } from "./empty_response.ts";
 import { exposeHeaders } from "../../runtime/base/http/cors.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
 import { isGetOrHead } from "./body.ts";
 import { decodeValue } from "../../runtime/transport/driver.ts";
 import { applyConditionalHeaders } from "./conditional.ts";
-import { bodilessResponse, responseToHead } from "./empty_response.ts";
 import type { Schema } from "./input.ts";
 import { applyRangeHeader } from "./ranges.ts";
 import { withTypedMark } from "./typed_mark.ts";

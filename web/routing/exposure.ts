@@ -6,7 +6,7 @@
  */
 
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { MESH_ONLY } from "../../runtime/base/model/endpoint.ts";
+import { MESH_ONLY } from "../../runtime/base/model/http_route.ts";
 import { OptionError } from "../../runtime/config/settings.ts";
 
 /** Decides which methods may be called from outside. */

@@ -5,7 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
-import { MESH_ONLY } from "../../../runtime/base/model/endpoint.ts";
+import { MESH_ONLY } from "../../../runtime/base/model/http_route.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
 import type { EdgeHost, EdgeOptions } from "../options.ts";
 import { workflowsIn } from "../../../runtime/server/workflows.ts";

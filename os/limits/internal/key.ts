@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ACCOUNT } from "../../../runtime/server/account.ts";
+import { ACCOUNT } from "../../../runtime/server/guard.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Invocation } from "../../../runtime/base/model/interceptor.ts";

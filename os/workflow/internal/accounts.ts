@@ -5,7 +5,7 @@
  */
 
 import { ACCOUNT, decodeAccount } from "../../../runtime/events/credentials.ts";
-import { ACCOUNT_ISSUER, issuerOf } from "../../../runtime/server/account.ts";
+import { ACCOUNT_ISSUER, issuerOf } from "../../auth/account_issuer.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { CALLER_ACCOUNT_HEADER, RUN_ACCOUNT_HEADER } from "../client.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER, issuerOf } from "../../../runtime/server/account.ts";
+import { ACCOUNT_ISSUER, issuerOf } from "../../auth/account_issuer.ts";
 import { ACCOUNT, encodeAccount, isCredential } from "../../../runtime/events/credentials.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";

@@ -52,6 +52,3 @@ export interface ServiceContract<T = unknown> {
   /** Type of the implementation, for the compiler only. Never has a value. */
   readonly "~type"?: T;
 }
-
-/** The key in an endpoint's metadata whose value is `true` if no gateway may expose the endpoint. */
-export const MESH_ONLY = "muon_mesh_only";

@@ -42,11 +42,6 @@ export function checkStatus(status: unknown, name: string): void {
   );
 }
 
-/** Whether HTTP forbids a body in a response with this status. */
-export function isBodiless(status: number): boolean {
-  return status === 204 || status === 205 || status === 304;
-}
-
 /**
  * Parses a header whose value is a number of bytes. Returns `undefined` if the header is missing or is not such a
  * number.

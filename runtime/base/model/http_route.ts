@@ -27,11 +27,6 @@ export interface HttpRoute {
   readonly parameters: readonly string[];
 }
 
-/** Whether any endpoint of the services declares a route. */
-export function hasHttpRoutes(services: readonly ServiceDefinition[]): boolean {
-  return services.some(({ endpoints }) => endpoints.some(({ http }) => http !== undefined));
-}
-
 /** Returns the routes that the endpoints of services declare, as `GET /users/:id`. */
 export function routesOf(services: readonly ServiceDefinition[]): readonly string[] {
   return services.flatMap(({ endpoints }) => endpoints.flatMap(({ http }): string | string[] => http ?? []));
@@ -201,3 +196,6 @@ export function uploadOf(metadata: Endpoint["metadata"]): Upload | undefined {
   const field = metadata?.[HTTP_BODY];
   return maxSize > 0 && field !== undefined ? { field, maxSize } : undefined;
 }
+
+/** The key in an endpoint's metadata whose value is `true` if no gateway may expose the endpoint. */
+export const MESH_ONLY = "muon_mesh_only";

@@ -15,12 +15,12 @@ import {
   HTTP_CROSS_SITE,
   HTTP_DOWNLOAD,
   HTTP_EVENTS,
+  MESH_ONLY,
   type Upload,
   uploadOf,
 } from "../model/http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency.ts";
 import { RESUME_BY } from "../model/resume.ts";
-import { MESH_ONLY } from "../model/endpoint.ts";
 import { schemaWithCollections } from "./internal/collections.ts";
 import { accepts, type AnySchema, type JsonSchema, jsonSchema, validate } from "./schema.ts";
 

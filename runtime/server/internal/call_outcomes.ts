@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ACCOUNT } from "../account.ts";
+import { ACCOUNT } from "../guard.ts";
 import { CallStats } from "../../base/model/call_stats.ts";
 import { isError, isOfCall, MuonError, type Status } from "../../base/model/errors.ts";
 import { isDeliberateRefusal } from "../../base/model/own_errors.ts";

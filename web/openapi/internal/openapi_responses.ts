@@ -5,7 +5,7 @@
  */
 
 import type { EndpointDescription } from "../../../plugin.ts";
-import { isBodiless } from "../../../runtime/base/model/http_response.ts";
+import { isBodiless } from "../../rest/empty_response.ts";
 import type { Schema } from "../json_schema.ts";
 import type { ExposedMethod } from "../../routing/routes.ts";
 import { BINARY_SCHEMA } from "./openapi_request.ts";

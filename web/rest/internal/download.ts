@@ -5,12 +5,8 @@
  */
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import {
-  byteCountOf,
-  CHOSEN_STATUS,
-  DOWNLOAD_LENGTH,
-  isBodiless,
-} from "../../../runtime/base/model/http_response.ts";
+import { byteCountOf, CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../../../runtime/base/model/http_response.ts";
+import { isBodiless } from "../empty_response.ts";
 import type { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { isObject } from "../../../runtime/base/model/record/record.ts";
 import type { Shape } from "../../../runtime/base/schema/json_shape.ts";

@@ -5,8 +5,7 @@
  */
 
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
-import { isBodiless } from "../../../runtime/base/model/http_response.ts";
-import { bodilessResponse, responseToHead } from "../../rest/empty_response.ts";
+import { bodilessResponse, isBodiless, responseToHead } from "../../rest/empty_response.ts";
 import { issuesOf } from "../../rest/errors.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { redactForCaller } from "../../../runtime/base/log/redact.ts";
