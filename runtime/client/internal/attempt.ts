@@ -31,7 +31,7 @@ import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { pump } from "./inputs.ts";
 import type { PassedInput } from "./passed_input.ts";
-import type { Answers } from "../pending_call.ts";
+import { type Answers, canceled } from "../pending_call.ts";
 import { hasUntriedNode } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
@@ -347,7 +347,15 @@ export class Attempt implements ReplySink, CalledMethod {
     // Report the outcome only when the response stream ends, because the node is busy with the call until then.
     this.answers.trailer.then(
       () => pick?.done({ duration }),
-      (error) => pick?.done({ error: MuonError.from(error), duration, stops: this.#isNodeStopping }),
+      (thrown) => {
+        // The node has responded in time, so the end of the stream's time is the caller's choice.
+        const error = MuonError.from(thrown);
+        pick?.done({
+          error: error.status === "deadline_exceeded" ? canceled() : error,
+          duration,
+          stops: this.#isNodeStopping,
+        });
+      },
     );
   }
 

@@ -70,3 +70,36 @@ test("a stream fails after the default timeout if its node does not react", () =
     await assert.rejects(Array.fromAsync(assistant.answer()), TIMED_OUT);
     assert.equal(Math.round((sim.clock.now() - began) / 1_000), 5);
   }));
+
+test("the end of a stream's time does not count against a node that has sent items", () =>
+  simulate(async (sim) => {
+    @Service("news")
+    class News {
+      @Method()
+      async *feed() {
+        for (;;) yield await sleep(sim.clock, 10);
+      }
+
+      @Method()
+      hang() {
+        return sleep(sim.clock, 1_000);
+      }
+    }
+    for (const name of ["a", "b"]) {
+      await sim.spawn(name, (system) => createService({ system }).handle(News).start()).result;
+    }
+    const messages = [];
+    const record = (message) => void messages.push(message);
+    const log = { debug: record, info: record, warn: record, error: record, with: () => log };
+    const mesh = await sim.spawn("caller", (system) => connect({ system, log })).result;
+    const leavesOutNodes = async (call) => {
+      for (let count = 0; count < 16; count++) await assert.rejects(call, TIMED_OUT);
+      return messages.splice(0).some((message) => /^node (left out|ejected)/.test(message));
+    };
+    const news = mesh.client("news");
+    assert.equal(
+      await leavesOutNodes(() => Array.fromAsync(news.feed(undefined, { totalTimeout: 200 }))),
+      false,
+    );
+    assert.equal(await leavesOutNodes(async () => await news.hang(undefined, { timeout: 200 })), true);
+  }, { seeds: 2 }));
