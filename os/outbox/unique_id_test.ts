@@ -37,11 +37,24 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
     await using world = await start(storage);
     const shop = await world.process("a");
     for (const count of [1, 2]) {
-      await shop.write("a", "paid", { id: "7", metadata: { "muon-occurrence": `${count}/` } });
+      await shop.write("a", "paid", { id: "7" });
       await world.until(() => shop.heard.length === count);
     }
     await shop.mesh.publish("a", "paid", { id: "7" });
     assert.equal(countEvents(shop.messages), 1);
+  });
+
+  test(`in ${name}, an event cannot have reserved metadata, such as its own occurrence`, async () => {
+    await using world = await start(storage);
+    const shop = await world.process("a");
+    for (const key of ["muon-occurrence", "micro-verified-account"]) {
+      await assert.rejects(async () => await shop.write("a", "paid", { metadata: { [key]: "1/" } }), {
+        message: new RegExp(`metadata "${key}" cannot be sent with an event`),
+      });
+    }
+    await shop.write("a", "shipped");
+    await world.until(() => shop.heard.length > 0);
+    assert.deepEqual(shop.heard, ["shipped"]);
   });
 }
 

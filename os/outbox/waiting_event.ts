@@ -19,6 +19,7 @@ import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import {
   checkGuarantees,
+  checkMetadataKeys,
   initialMetadataOf,
   type PreparedEvent,
   prepareEvent,
@@ -195,13 +196,15 @@ export function encodeWaitingEvent(
     : hasCredentials(mergedMetadata)
     ? sealed ?? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
     : { metadata: mergedMetadata, account: inheritedAccount(writer.parent?.invocation) };
+  const metadataHeaders = metadata.toJSON();
+  checkMetadataKeys(metadataHeaders);
   const { header, body } = prepared.encoded();
   const waitingEvent: WaitingEvent = {
     id,
     topic: topic.name,
     key: options.key,
     header: {
-      ...metadata.without(OCCURRENCE_HEADER).toJSON(),
+      ...metadataHeaders,
       ...header,
       ...headersOfRecordFormat({
         ...form,

@@ -4,7 +4,7 @@
  * @module
  */
 
-export { decodeEvent, FORMAT_HEADER, metadataOf } from "./internal/event_codec.ts";
+export { checkMetadataKeys, decodeEvent, FORMAT_HEADER, metadataOf } from "./internal/event_codec.ts";
 export { eventInvocation, interceptEvent } from "./internal/event_interceptors.ts";
 export { checkGuarantees } from "./internal/guarantees.ts";
 export { initialMetadataOf, type PreparedEvent, prepareEvent } from "./internal/prepared_event.ts";

@@ -215,6 +215,17 @@ export function isReservedHeader(name: string): boolean {
     name === "muon-event-format" || name === OCCURRENCE_HEADER;
 }
 
+/** @throws {MuonError} `invalid_argument`, if a key of an event's metadata is the name of a reserved header. */
+export function checkMetadataKeys(metadata: Readonly<Record<string, string>>): void {
+  const key = Object.keys(metadata).find(isReservedHeader);
+  if (key === undefined) return;
+  throw new MuonError(
+    "invalid_argument",
+    `metadata "${key}" cannot be sent with an event, because the header of that name has another meaning: rename it`,
+    { id: "muon.client", notProcessed: true },
+  );
+}
+
 /** Returns the content type and the publisher's own headers, with their names as they were sent. */
 export function headersOf({ header }: Message): Readonly<Record<string, string>> {
   const isShown = (name: string): boolean => name === "content-type" || !isReservedHeader(name);

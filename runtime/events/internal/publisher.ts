@@ -32,7 +32,7 @@ import { type SpanRecorder, withinSpan } from "../../base/model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../../base/model/trace.ts";
 import { withoutNull } from "../../base/util/without_null.ts";
 import { StatsTable } from "../../base/model/stats_table.ts";
-import { type EventTopic, isReservedHeader } from "./event_codec.ts";
+import { checkMetadataKeys, type EventTopic } from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -404,7 +404,7 @@ export class Publisher {
     const { prepared, provenance: { account = sealed.account }, id, at, occurrence } = sending;
     const { form, options } = prepared.settings;
     let header = sealed.metadata.traced(this.#traces).toJSON();
-    for (const key of Object.keys(header)) if (isReservedHeader(key)) throw clash(key);
+    checkMetadataKeys(header);
     const encoded = prepared.encoded();
     Object.assign(header, encoded.header);
     if (isExternal) header = stripCredentials(header, { use, isExternal });
@@ -433,12 +433,4 @@ export class Publisher {
 /** An outbox has checked the guarantees of its event at the write, and must publish whatever it has stored. */
 function needsGuarantees({ key, required }: PublishOptions, { isRelayed }: Provenance): boolean {
   return (key !== undefined || Boolean(required)) && !isRelayed;
-}
-
-function clash(key: string): MuonError {
-  return new MuonError(
-    "invalid_argument",
-    `metadata "${key}" cannot be sent with an event, because the header of that name has another meaning: rename it`,
-    { id: "muon.client", notProcessed: true },
-  );
 }
