@@ -463,6 +463,7 @@ export class BucketCore implements Bucket<unknown> {
     checkOptionNames(options, { names: ["signal", "onInvalid"], of: "bucket.watch" });
     this.checkMayRead();
     const isExact = typeof which === "string";
+    if (!isExact) checkOptionNames(which, { names: ["prefix"], of: "the first argument of bucket.watch" });
     const prefix = isExact ? this.#storeKeyOf(which) : this.#storePrefixOf(which?.prefix);
     yield* watchBucket(this, { ...options, prefix, isExact });
   }
