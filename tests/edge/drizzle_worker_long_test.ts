@@ -22,7 +22,7 @@ test("a Worker saves a customer, and its subscriber gets the event", {
   await using shop = await ShopProject.create("node");
   const env = offline(shop.project);
   await shop.sh("npm install --save-dev wrangler@4", { env });
-  await shop.copyFromGuide("worker.ts", "wrangler.jsonc");
+  await shop.copyFromExample("worker.ts", "wrangler.jsonc");
   await shop.write(".dev.vars", `MUON_SQL=${database.url}\n`);
   await shop.script("migrate", { env: { MUON_SQL: database.url } });
 

@@ -1,4 +1,4 @@
-/** The project of `muon new --drizzle`, installed as a user installs it, and the steps of its guide. */
+/** The project of `muon new --drizzle`, installed as a user installs it, and the steps of `examples/drizzle`. */
 // test: once
 // test: installs
 // test: posix

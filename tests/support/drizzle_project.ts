@@ -1,5 +1,5 @@
 /**
- * The project of `muon new shop --drizzle`, to which a test applies the steps of the guide.
+ * The project of `muon new shop --drizzle`, to which a test applies the steps of `examples/drizzle`.
  *
  * @module
  */
@@ -9,9 +9,9 @@ import { dirname, join } from "node:path";
 import { TEMPLATES } from "../../toolkit/cli/internal/project_template.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import type { Spawned, SpawnOptions } from "./processes.ts";
-import { blockWith, Project } from "./project.ts";
+import { Project } from "./project.ts";
 
-const DRIZZLE_GUIDE = "docs/guides/drizzle.md";
+const exampleFile = (path: string): Promise<string> => readFile(join(ROOT, "examples/drizzle", path), "utf8");
 
 const COMMANDS: Readonly<Record<string, Readonly<Record<"run" | "add", string>>>> = {
   node: { run: "npm run", add: "npm install " },
@@ -80,15 +80,15 @@ export class ShopProject implements AsyncDisposable {
     await writeFile(join(this.#folder, path), text);
   }
 
-  /** Writes files as the guide shows them. */
-  async copyFromGuide(...paths: readonly string[]): Promise<void> {
-    for (const path of paths) await this.write(path, await blockWith(DRIZZLE_GUIDE, `// shop/${path}\n`));
+  /** Copies files of the example into the project. */
+  async copyFromExample(...paths: readonly string[]): Promise<void> {
+    for (const path of paths) await this.write(path, await exampleFile(path));
   }
 
-  /** Follows the sections on a second table and on its test, but does not generate the migration yet. */
+  /** Follows the section on a second table, but does not generate the migration yet. */
   async addInvoices(): Promise<void> {
-    await appendFile(join(this.#folder, "schema.ts"), await blockWith(DRIZZLE_GUIDE, 'pgTable("invoices"'));
-    await this.copyFromGuide("src/billing.ts", "src/billing_test.ts");
+    await appendFile(join(this.#folder, "schema.ts"), await exampleFile("invoices.ts"));
+    await this.copyFromExample("src/billing.ts", "src/billing.test.ts");
     const main = await readFile(join(this.#folder, "main.ts"), "utf8");
     const listed = main.replace("services = [Customers]", "services = [Customers, Billing]");
     await this.write("main.ts", `import { Billing } from "./src/billing.ts";\n${listed}`);
@@ -97,8 +97,8 @@ export class ShopProject implements AsyncDisposable {
   /** Follows the section on tenants. */
   async addTenants(): Promise<void> {
     await this.script(`generate ${this.#runtime === "node" ? "-- " : ""}--custom --name tenants`);
-    await this.write("migrations/0003_tenants.sql", await blockWith(DRIZZLE_GUIDE, "CREATE POLICY"));
-    await this.copyFromGuide("src/portal.ts");
+    await this.write("migrations/0003_tenants.sql", await exampleFile("tenants.sql"));
+    await this.copyFromExample("src/portal.ts");
     await this.sh(`${COMMANDS[this.#runtime]!.add}jose`);
   }
 

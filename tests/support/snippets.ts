@@ -27,9 +27,9 @@ export function snippetsOf(markdown: string): Snippet[] {
     const [whole, language, code = ""] = block;
     // The files of other test runners run in test_recipes_test.ts.
     if (language !== "ts" || /^\/\/ \w+\.(test|config)\.ts\n/.test(code)) continue;
-    // The files of database layers need more packages, and run in layers/recipes_test.ts.
+    // The manual of 0.1.0 has files for database layers, which need more packages.
     if (code.startsWith("// db/")) continue;
-    // The files of the guide to Drizzle run in package/drizzle_test.ts.
+    // The file of the guide to Drizzle runs in package/drizzle_test.ts.
     if (code.startsWith("// shop/")) continue;
     // So do the files for Next.js and Sentry, which run in platforms/.
     if (/^\/\/ (app|src)\//.test(code)) continue;

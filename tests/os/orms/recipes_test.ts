@@ -1,9 +1,9 @@
-/** The recipes of the guide on database layers, with the built package: their types hold, and they run on each runtime. */
+/** The recipes of `examples/orms`, with the built package: their types hold, and they run on each runtime. */
 // test: installs
 // test: once
 // test: very heavy
 import assert from "node:assert/strict";
-import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
+import { cp, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { without } from "../../../tools/programs.ts";
@@ -13,15 +13,14 @@ import { tsc } from "../../../tools/check/steps.ts";
 import { spawnProgram } from "../../support/processes.ts";
 import { builtPackage } from "../../support/package.ts";
 import { blockWith } from "../../support/project.ts";
-import { blocksOf } from "../../support/snippets.ts";
 import { ownedDatabase } from "../../support/sql_databases.ts";
 import { folderWithPackages, generatePrisma, packageFile, PRISMA_CONTRACT } from "./packages.ts";
 
-const GUIDE = "docs/guides/outbox.md";
+const EXAMPLE = join(ROOT, "examples/orms");
 const REFERENCE = "docs/reference/outbox.md";
-const pages = await Promise.all([GUIDE, REFERENCE].map((page) => readFile(join(ROOT, page), "utf8")));
-const blocks = pages.flatMap(blocksOf).filter(({ path }) => path);
-const recipes = blocks.filter(({ code }) => code.includes("function place")).map(({ path }) => path);
+const recipes = (await readdir(EXAMPLE))
+  .filter((name) => /^\w+\.ts$/.test(name) && name !== "topics.ts")
+  .map((name) => `db/${name}`);
 
 /** Places an order with each recipe of its arguments, and prints the event that arrives. */
 const MAIN = `
@@ -44,15 +43,6 @@ for (const recipe of recipes) {
 }
 clearInterval(alive);`;
 
-const COMPILER_OPTIONS = {
-  target: "esnext",
-  module: "nodenext",
-  strict: true,
-  noEmit: true,
-  skipLibCheck: true,
-  allowImportingTsExtensions: true,
-  types: ["bun"],
-};
 const LONG = { timeout: 300_000 };
 
 describe("the recipes for database layers", { skip: without("postgres") || without("mariadb") }, () => {
@@ -74,16 +64,14 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
     for (const name of ["hono", "ws", "cbor-x", "zod"]) {
       await symlink(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
     }
-    await mkdir(join(folder, "db"));
+    await cp(EXAMPLE, join(folder, "db"), { recursive: true });
     const files = {
-      ...Object.fromEntries(blocks.map(({ path, code }) => [path, code])),
       "db/contract.ts": PRISMA_CONTRACT,
       "db/schema.ts": "export {};",
       "db/orders.ts": `import { pgTable, text } from "drizzle-orm/pg-core";
         export const orders = pgTable("orders", { id: text().primaryKey() });`,
       "db/types.ts": await readFile(new URL("types.ts.txt", import.meta.url), "utf8"),
       "main.js": MAIN,
-      "tsconfig.json": JSON.stringify({ compilerOptions: COMPILER_OPTIONS }),
     };
     for (const [path, code] of Object.entries(files)) await writeFile(join(folder, path), code);
     generatePrisma(join(folder, "db"), { database: "postgresql", generator: "prisma-client" });
@@ -99,12 +87,12 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
   after(() => stack.disposeAsync());
 
   test("their types hold, and a database is no transaction", LONG, async () => {
-    assert.equal((await run(tsc("-p", folder, "--pretty", "false"))).stdout, "");
+    assert.equal((await run(tsc("-p", join(folder, "db"), "--pretty", "false"))).stdout, "");
   });
 
   for (const [runtime, args] of Object.entries({ deno: ["run", "-A", "--no-check"], bun: [], node: [] })) {
     test(`each publishes the event of its order on ${runtime}`, LONG, async () => {
-      const names = recipes.filter((name) => runtime === "bun" || !name.includes("sqlite"));
+      const names = recipes.filter((name) => runtime === "bun" || name !== "db/drizzle_sqlite.ts");
       const { stdout, stderr } = await run([binaryOf(runtime), ...args, "main.js", runtime, ...names]);
       assert.deepEqual(stdout.trim().split("\n"), names.map((name) => `${runtime} ${name}`));
       assert.doesNotMatch(stderr, /outbox|resource/);

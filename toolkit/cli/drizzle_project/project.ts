@@ -101,8 +101,8 @@ ${runScriptCommand} generate
 \`\`\`
 
 The test and \`muon dev\` apply new migrations. To begin again with an empty
-database, delete \`.pglite\`. muon's guide \`docs/guides/drizzle.md\` adds a second
-table, a join, tenants and a Worker.
+database, delete \`.pglite\`. In muon's repository, \`examples/drizzle\` adds a
+second table, a join, tenants and a Worker.
 
 ## Run on PostgreSQL
 

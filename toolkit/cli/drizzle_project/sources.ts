@@ -1,6 +1,6 @@
 /**
  * The source files that `muon new --drizzle` writes. They are written as `deno fmt` formats them, and the guide
- * `docs/guides/drizzle.md` shows most of them.
+ * `docs/guides/drizzle.md` shows some of them.
  *
  * @module
  */

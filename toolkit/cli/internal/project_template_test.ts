@@ -60,16 +60,9 @@ test("the guide to Drizzle shows the code that muon new writes", async () => {
   const files = drizzleSourcesOf("shop");
   const blocks = blocksOf(await readFile(join(ROOT, "docs/guides/drizzle.md"), "utf8"));
   const blockWith = (text) => blocks.find(({ code }) => code.includes(text)).code;
-  for (const file of ["schema.ts", "db.ts"]) {
-    assert.equal(blockWith(`// shop/${file}`), `// shop/${file}\n${files[file]}`);
-  }
+  assert.equal(blockWith("// shop/schema.ts"), `// shop/schema.ts\n${files["schema.ts"]}`);
   const withoutSpaces = (code) => code.replaceAll(/\s/g, "");
-  for (const method of ["register(", "welcome("]) {
-    assert.ok(
-      withoutSpaces(files["main.ts"]).includes(withoutSpaces(blockWith(method))),
-      method,
-    );
-  }
+  assert.ok(withoutSpaces(files["main.ts"]).includes(withoutSpaces(blockWith("register("))));
 });
 
 test("a new project gets muon's own server, which has the limits for the internet", () => {
