@@ -87,13 +87,17 @@ describe("routes of methods", () => {
     assert.deepEqual(JSON.parse((await ask("/users/u/orders/7?tags=a")).text).tags, ["a"]);
   });
 
-  test("the path takes precedence over the query, and the query over the body", async () => {
-    const { text } = await postJson("/users/path/orders?id=2&user=query", {
-      id: 1,
-      user: "body",
-      tags: ["t"],
-    });
-    assert.deepEqual(JSON.parse(text), { user: "path", id: 2, tags: ["t"] });
+  test("a field with two values in the path, the query and the body is refused", async () => {
+    for (const [query, user] of [["", "b"], ["?user=b"], ["?id=2"], ["?tags=u"], ["?tags=t&tags=u"]]) {
+      const { status, text } = await postJson(`/users/a/orders${query}`, { user, id: 1, tags: ["t"] });
+      assert.equal(status, 400, text);
+      assert.match(text, /(user|id|tags) has two values/);
+    }
+  });
+
+  test("a field may repeat its value in the path, the query and the body", async () => {
+    const { text } = await postJson("/users/1/orders?id=2&user=1&tags=t", { user: 1, id: 2, tags: ["t"] });
+    assert.deepEqual(JSON.parse(text), { user: "1", id: 2, tags: ["t"] });
   });
 
   test("a form has the same fields as JSON, and curl -d with JSON works without a content type", async () => {

@@ -89,7 +89,7 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
       const readInput: InputTarget["readInput"] = isTyped ? typedItem : undefined;
       return restInputOf(
         { input: schema, readInput },
-        { path, query, onlyFields: true, body },
+        { path, query, onlyFields: true, urlOverrides: true, body },
         limits,
       );
     });

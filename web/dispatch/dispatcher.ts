@@ -81,19 +81,13 @@ export class Dispatcher {
   readonly #typedServer: RestServer<ExposedMethod>;
 
   constructor(options: DispatcherOptions) {
-    const { backend, clock, limits, requests, prefix = "" } = options;
-    const { hasMiddleware, refusesConflicts } = options;
+    const { backend, clock, limits, requests, prefix = "", hasMiddleware } = options;
     const servesTypedCalls = options.handlers.includes(typedCalls);
     const router = new MethodRouter(backend, { prefix, servesTypedCalls });
     const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
     this.settings = { ...options, id: ERROR_ID, router, admission };
     const sharedServerOptions = { clock, accept: backend.accept, servesTypedCalls, prefix, hasMiddleware };
-    this.#server = new RestServer({
-      ...sharedServerOptions,
-      limits,
-      reconnectStreams: true,
-      refusesConflicts,
-    });
+    this.#server = new RestServer({ ...sharedServerOptions, limits, reconnectStreams: true });
     this.#typedServer = new RestServer({ ...sharedServerOptions, limits: limitsForBase64(limits) });
   }
 

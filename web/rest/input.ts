@@ -54,15 +54,18 @@ export interface RequestParts {
   readonly body?: RequestBody | undefined;
   /** The finished input, if a handler has already built it from the request. The other parts are then ignored. */
   readonly known?: unknown;
-  /** Whether a request is refused if a field has different values in the path, the query and the body. @default {false} */
-  readonly refusesConflicts?: boolean | undefined;
+  /**
+   * Whether the path overrides the query, and the query the body, as for the messages of a socket.
+   * @default {false: a field with two different values is refused}
+   */
+  readonly urlOverrides?: boolean | undefined;
 }
 
 /**
- * Returns the input of a call as JSON. The path takes precedence over the query, and the query over the body.
+ * Returns the input of a call as JSON. A field may be in the path, the query or the body.
  *
- * @throws {MuonError} `invalid_argument` with the name of the field that cannot be converted; `resource_exhausted` if a
- *   limit is exceeded.
+ * @throws {MuonError} `invalid_argument` with the name of a field that cannot be converted, or that has two different
+ *   values; `resource_exhausted` if a limit is exceeded.
  *
  * @example
  * ```ts
@@ -85,7 +88,7 @@ export function restInputOf(
  */
 export function fieldsOrJsonOf(
   target: InputTarget,
-  { path = {}, query = "", onlyFields = false, body, known: readyInput, refusesConflicts }: RequestParts,
+  { path = {}, query = "", onlyFields = false, body, known: readyInput, urlOverrides }: RequestParts,
   limits: Required<Limits>,
 ): Uint8Array | Fields {
   const shape = Shape.of(target.input);
@@ -107,7 +110,7 @@ export function fieldsOrJsonOf(
   }
   const queryFields = query === "" ? [] : readUrlEncodedFields(query, limits);
   const decodingOptions = { shape, limits };
-  const mergeOptions = { shape, refusesConflicts };
+  const mergeOptions = { shape, refusesConflicts: !urlOverrides };
   // Read the URL's fields in advance if the schema has a tagged union. The tag may be in another part of the request
   // than the fields whose types it decides.
   const hasTags = shape.contains(isTagged);
@@ -226,7 +229,7 @@ export function tryParseJsonBody({ bytes }: RequestBody, { limits }: Reading): u
 function mergeFields(
   input: unknown,
   fields: Fields,
-  { shape, refusesConflicts }: Pick<Reading, "shape"> & Pick<RequestParts, "refusesConflicts">,
+  { shape, refusesConflicts }: { readonly shape: Shape; readonly refusesConflicts?: boolean | undefined },
 ): unknown {
   const [firstFieldName] = Object.keys(fields);
   if (input === undefined || firstFieldName === undefined) return input === undefined ? fields : input;
@@ -242,7 +245,7 @@ function mergeFields(
   for (const [name, value] of Object.entries(fields)) {
     const existingValue = valuesByName.get(name);
     const areBothObjects = isNonBinaryObject(existingValue) && isNonBinaryObject(value);
-    if (refusesConflicts && !areBothObjects && existingValue !== undefined && existingValue !== value) {
+    if (refusesConflicts && !areBothObjects && existingValue !== undefined && !isSame(existingValue, value)) {
       throw invalidFieldError(name, "has two values in the path, the query and the body");
     }
     valuesByName.set(
@@ -256,6 +259,14 @@ function mergeFields(
     );
   }
   return Object.fromEntries(valuesByName);
+}
+
+/** Whether two parts of a request give a field the same value. A URL has only texts, so `7` is the same as `"7"`. */
+function isSame(a: unknown, b: unknown): boolean {
+  if (Array.isArray(a) && Array.isArray(b)) {
+    return a.length === b.length && a.every((item, at) => isSame(item, b[at]));
+  }
+  return typeof a === "object" || typeof b === "object" ? a === b : String(a) === String(b);
 }
 
 function isNonBinaryObject(value: unknown): value is Fields {

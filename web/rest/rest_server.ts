@@ -108,8 +108,6 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly accept: (call: HttpCall, target: T) => void;
   /** Whether an `EventSource` reconnects after muon has ended its stream. @default {false} */
   readonly reconnectStreams?: boolean | undefined;
-  /** Whether a request is refused if a field has different values in the path, the query and the body. @default {false} */
-  readonly refusesConflicts?: boolean | undefined;
   /**
    * Whether the routes also serve the typed client, which gets its output in another format than plain REST.
    * @default {false}
@@ -222,7 +220,7 @@ export class RestServer<T extends RestTarget> {
   #call(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
     const { peer, headers, metadata: addedMetadata, without, input: readyInput, contentType } = routed;
     const { target, parameters } = routed.match;
-    const { clock, refusesConflicts, servesTypedCalls, hasMiddleware, prefix = "" } = this.#options;
+    const { clock, servesTypedCalls, hasMiddleware, prefix = "" } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
     const callHeaders = new CallHeaders(request.headers);
@@ -254,7 +252,6 @@ export class RestServer<T extends RestTarget> {
           query,
           body: contentType ? { ...body, contentType } : body,
           known: readyInput,
-          refusesConflicts,
         },
         limits,
       );

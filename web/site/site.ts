@@ -126,7 +126,6 @@ export class Site {
       },
       handlers,
       prefix,
-      refusesConflicts: app !== undefined,
       refusalOf: (method) => this.#refusalOf(method),
       hasMiddleware: app !== undefined,
       errorAnswer: errors && createErrorFormatter(errors, options.log),
