@@ -1,4 +1,4 @@
-/** The application of docs/guides/organisations.md keeps its organisations apart. */
+/** The application of examples/organisations keeps its organisations apart. */
 // test: heavy
 import assert from "node:assert/strict";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
@@ -13,22 +13,30 @@ import { inMemory } from "../../testing/in_memory.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { createSocketClient } from "../../web/client/sockets.ts";
 import { defineWeb, typedCalls } from "../../web/site/mod.ts";
-import { snippetsOf } from "../support/snippets.ts";
+import { blockWith } from "../support/project.ts";
 
 // Inside the tree, so that the files find the package as their readers' files do.
 const folder = join(ROOT, "tests", `.scratch-organisations-${process.pid}`);
+const FILES = ["data.ts", "guard.ts", "teams.ts", "notes.ts", "erasure.ts"];
+const exampleFile = (name) => readFile(join(ROOT, "examples/organisations", name), "utf8");
 const BUCKETS = ["members", "apiKeys", "invitations", "notes", "changes"];
+
+test("the guide quotes the example", async () => {
+  const quoted = await blockWith("docs/guides/organisations.md", "// data.ts");
+  assert.equal(quoted, `// data.ts\n${await exampleFile("data.ts")}`);
+});
 
 describe("the application for several organisations", () => {
   const app = {};
   let service;
 
   before(async () => {
-    const files = snippetsOf(await readFile(join(ROOT, "docs/guides/organisations.md"), "utf8"));
     await mkdir(folder);
     // The erasure begins at once.
-    for (const { file, code } of files) await writeFile(join(folder, file), code.replace("60_000", "1"));
-    for (const { file } of files) Object.assign(app, await import(pathToFileURL(join(folder, file)).href));
+    for (const file of FILES) {
+      await writeFile(join(folder, file), (await exampleFile(file)).replace("60_000", "1"));
+    }
+    for (const file of FILES) Object.assign(app, await import(pathToFileURL(join(folder, file)).href));
     @Service("echo", { interceptors: app.role("member") })
     class Echo {
       @Method({ kind: "bidi", input: app.Org, output: app.Org, http: "GET /orgs/:org/echo" })

@@ -1,4 +1,4 @@
-/** The files of docs/guides/other_servers.md, with the real libraries and the packed package. */
+/** The files of examples/other_servers, with the real libraries and the packed package. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -18,15 +18,18 @@ import { rawRequest } from "../support/raw_http.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { filesOf, projectWith, writeFiles } from "./toolchain.ts";
 
-const guide = await filesOf("other_servers.md");
+const example = {};
+for (const name of ["shop.ts", "express.ts", "fastify.ts", "lambda.ts", "cluster.ts"]) {
+  example[`src/${name}`] = await readFile(join(ROOT, "examples/other_servers", name), "utf8");
+}
 
-const EXPRESS = guide["src/express.ts"].replace('["/orders', '["/hook", "/me", "/prices", "/orders');
-/** The guide's program with a parser in front of muon. */
+const EXPRESS = example["src/express.ts"].replace('["/orders', '["/hook", "/me", "/prices", "/orders');
+/** The example's program with a parser in front of muon. */
 const withParser = (parser: string): string =>
   EXPRESS.replace("express();", `express();\napp.use(${parser});`);
 const page = await readFile(join(ROOT, "docs", "guides", "other_servers.md"), "utf8");
 
-/** Further methods of the guide's class. */
+/** Further methods of the example's class. */
 const METHODS = `
   @Method({ input: z.object({ body: z.base64() }), output: z.string(), http: "POST /hook", body: "body" })
   hook({ body }: { body: string }) {
@@ -49,7 +52,7 @@ const METHODS = `
 const SHOP = `import { createHash } from "node:crypto";
 let opened = 0;
 const pool = { name: "pool", open: () => ++opened };
-${guide["src/shop.ts"].replace(/^}$/m, METHODS)}`;
+${example["src/shop.ts"].replace(/^}$/m, METHODS)}`;
 
 /** The loop of a Lambda runtime. */
 const BOOTSTRAP =
@@ -63,7 +66,7 @@ for (;;) {
   await fetch(api + "/" + awsRequestId + "/response", { method: "POST", body });
 }`;
 
-/** Serves the guide's class with a site. */
+/** Serves the example's class with a site. */
 const withWeb = (source: string): string =>
   `import { Hono } from "hono";\nimport { defineWeb, typedCalls } from "@muon/muon/web";\n` +
   source.replace(
@@ -82,7 +85,7 @@ const project = await projectWith([
 ]);
 after(() => project[Symbol.asyncDispose]());
 await writeFiles(project, {
-  ...guide,
+  ...example,
   "src/shop.ts": SHOP,
   "src/express.ts": EXPRESS,
   "src/express_parser.ts": withParser(/`(express\.json\(\{ verify.*)`/.exec(page)[1]),
@@ -90,7 +93,7 @@ await writeFiles(project, {
     "express();",
     'express();\napp.use("/me", (_, response, next) => (response.cookie("c", "3").vary("x-own"), next()));',
   ),
-  "src/fastify_web.ts": withWeb(guide["src/fastify.ts"]),
+  "src/fastify_web.ts": withWeb(example["src/fastify.ts"]),
   "forgetful.ts": withParser("express.json()").replace(
     "./shop",
     "./src/shop",
@@ -113,6 +116,11 @@ async function serve(file: string) {
   });
   return { program, url, port, [Symbol.asyncDispose]: () => program[Symbol.asyncDispose]() };
 }
+
+test("the guide quotes the example", async () => {
+  const { "src/express.ts": quoted } = await filesOf("other_servers.md");
+  assert.equal(quoted, `// src/express.ts\n${example["src/express.ts"]}`);
+});
 
 test("the files have no errors of types", async () => {
   await project.sh(

@@ -23,8 +23,8 @@ await writeFiles(project, {
   "page/main.ts": await fixture("main.ts.txt"),
   "page/likes.tsx": await blockWith("docs/guides/browser_client.md", "useQueryClient"),
   "page/form.tsx": await blockWith("docs/guides/browser_client.md", "useQueryClient") +
-    await blockWith("docs/guides/browser_client.md", "issues?.find"),
-  "page/cache.ts": await blockWith("docs/guides/browser_client.md", "serializeData"),
+    await fixture("form.tsx.txt"),
+  "page/cache.ts": await fixture("cache.ts.txt"),
   "page/tsconfig.json": JSON.stringify({
     compilerOptions: {
       strict: true,

@@ -10,7 +10,9 @@ import { filesIn } from "../files.ts";
 import { ROOT } from "../runtimes.ts";
 
 /** The checkout lacks the packages of these examples. The tests that run them check their types. */
-const PROJECTS = ["accounts", "billing", "chat", "conduit", "drizzle", "orms"].map((name) => join(ROOT, "examples", name));
+const PROJECTS = ["accounts", "billing", "chat", "conduit", "drizzle", "orms"].map((name) =>
+  join(ROOT, "examples", name)
+);
 
 /** Returns the absolute paths of all files, except those of the examples that have packages of their own. */
 export async function checkedFiles(): Promise<string[]> {

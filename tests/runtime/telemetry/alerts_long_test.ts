@@ -31,7 +31,7 @@ function scaled(rules: string): string {
 }
 
 async function startPrometheus({ os, secret, ports }) {
-  const discovery = await blockWith(GUIDE, "http_sd_configs");
+  const discovery = await blockWith("docs/reference/metrics.md", "http_sd_configs");
   const loading = await blockWith(GUIDE, "rule_files");
   const prepare = ({ folder }) => {
     const config = parse(

@@ -16,9 +16,10 @@ import { snippetsOf } from "../snippets.ts";
 
 /** @param options `outage`: how long the cable stays out after the service is gone, in ms. `ip6`: gossip uses IPv6. */
 export async function callAndPullCable({ outage = 0, ip6 = false } = {}): Promise<void> {
-  const guide = await readFile(join(ROOT, "docs/guides/several_hosts.md"), "utf8");
+  const page = await readFile(join(ROOT, "docs/guides/several_hosts.md"), "utf8");
+  const guide = page.split(/^## /m).find((section) => section.startsWith("Connect two machines"))!;
   const env = Object.fromEntries(
-    [...guide.split("## Namespaces")[0]!.matchAll(/^export (\w+)=(.*)$/gm)].map((
+    [...guide.matchAll(/^export (\w+)=(.*)$/gm)].map((
       [, name, value],
     ) => [name, value!.replace("<the key>", KEY)]),
   );
