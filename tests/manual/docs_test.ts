@@ -2,6 +2,7 @@
 // test: slow, on deno
 // test: heavy
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { describe, test } from "node:test";
@@ -12,6 +13,9 @@ import { manualIn, testSnippets } from "../support/suites/manual.ts";
 
 const scratch = join(ROOT, "tests", `.scratch-docs-${process.pid}`);
 const manual = await manualIn(ROOT);
+/** The code of uses that the manual describes only in words. */
+const FURTHER_SNIPPETS = "tests/fixtures/snippets/calls.md";
+manual.set(FURTHER_SNIPPETS, await readFile(join(ROOT, FURTHER_SNIPPETS), "utf8"));
 
 describe("the pages", () => {
   testSnippets(manual, scratch);

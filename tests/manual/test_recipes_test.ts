@@ -42,10 +42,6 @@ for (const command of commands) {
     for (const { path, code } of files) {
       await writeFile(join(project, path!), code.replace("node:test", runner));
     }
-    if (runner === "vitest") {
-      const config = await blockWith("docs/guides/node.md", "// vitest.config.ts");
-      await writeFile(join(project, "vitest.config.ts"), config);
-    }
 
     const [runtime, ...args] = command
       .replace("npx vitest", "node node_modules/vitest/vitest.mjs")

@@ -12,18 +12,17 @@ import { filesOf, GREETING, LONG_NAME, projectWith, writeFiles } from "./toolcha
 
 const project = await projectWith(["vite@8", "wrangler@4", `esbuild@${manifest.devDependencies.esbuild}`]);
 after(() => project[Symbol.asyncDispose]());
-const viteConfig = (await filesOf("node.md"))["vitest.config.ts"].replace("vitest/config", "vite");
+
 await writeFiles(project, {
   "client.ts": (await readFile(join(project.folder, "client.ts"), "utf8")).replace("John", LONG_NAME),
-  "decorators.config.ts": viteConfig,
-  "whole.config.ts": viteConfig.replace("plugins:", "ssr: { noExternal: true }, plugins:"),
+  "whole.config.ts": "export default { ssr: { noExternal: true } };",
   "../out/package.json": `{ "type": "module" }`,
 });
 const esbuild = await blockWith("docs/guides/node.md", "npx esbuild");
 
 /** Each command builds NAME.ts into the folder OUT. */
 const BUNDLERS = {
-  "Vite": { build: "npx vite build -c decorators.config.ts --ssr NAME.ts --outDir OUT", out: "dist" },
+  "Vite": { build: "npx vite build --ssr NAME.ts --outDir OUT", out: "dist" },
   "Vite with noExternal": {
     build: "npx vite build -c whole.config.ts --ssr NAME.ts --outDir OUT",
     out: "../out/vite",

@@ -1,4 +1,4 @@
-/** The recipes of docs/guides/coming_from.md, with a real NestJS application and the packed package. */
+/** The recipes of examples/nest/README.md, with a real NestJS application and the packed package. */
 // test: once
 // test: posix
 // test: very heavy
@@ -9,7 +9,7 @@ import { freePorts } from "../../tools/servers/server.ts";
 import { rawRequest } from "../support/raw_http.ts";
 import { filesOf, projectWith, writeFiles } from "./toolchain.ts";
 
-const guide = await filesOf("coming_from.md");
+const guide = await filesOf("../../examples/nest/README.md");
 
 const USERS_SERVICE =
   `import { ConflictException, HttpException, Injectable, NotFoundException } from "@nestjs/common";
