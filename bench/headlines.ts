@@ -1,5 +1,5 @@
 /**
- * Writes the table of the README's section "Speed" from the stored results.
+ * Writes the table of the section "Speed" in the README and in the manual, from the stored results.
  *
  * @module
  */
@@ -54,6 +54,15 @@ export function headlinesOf(answers: readonly Answer[]): Headline[] {
   return [...calls, ...requests, ...USUAL];
 }
 
+/** Returns the rows of each file that has the table. The README has the best and worst results, and two usual ones. */
+export function headlinesByFile(answers: readonly Answer[]): Readonly<Record<string, readonly Headline[]>> {
+  const headlines = headlinesOf(answers);
+  return {
+    "README.md": headlines.filter((row) => !USUAL.includes(row) || row === SITE || row === START),
+    "docs/project/performance.md": headlines,
+  };
+}
+
 /** The row and the runtime with the lowest or the highest ratio. */
 interface Extreme {
   readonly which: "best" | "worst";
@@ -75,13 +84,16 @@ function ratioOf(row: Row, { question, result: all }: Answer, runtime: Runtime):
   return figureOf(row.of) / figureOf(row.by!);
 }
 
+const SITE = server(SERVERS.port, "a browser's `GET` of a REST route with middleware");
+const START = cpu("cold_start", "from the start to the first response");
+
 const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
-  server(SERVERS.port, "a browser's `GET` of a REST route with middleware"),
+  SITE,
   server(SERVERS.native, 'the same with `server: "native"`'),
-  cpu("cold_start", "from the start to the first response"),
+  START,
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),
     of: "muon, a binary",

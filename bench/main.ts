@@ -13,7 +13,7 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
-import { headlinesOf, withHeadlines } from "./headlines.ts";
+import { headlinesByFile, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { PAGES } from "./page_sections.ts";
 import type { Question, Variant } from "./question.ts";
@@ -174,10 +174,13 @@ async function writePage(): Promise<void> {
     await writeFile(path, page(content, answers));
     format(path);
   }
-  const readme = join(ROOT, "README.md");
-  await writeFile(readme, withHeadlines(await readFile(readme, "utf8"), headlinesOf(answers), answers));
-  format(readme);
-  console.log(`Wrote ${Object.keys(PAGES).join(", ")}, and the figures of README.md`);
+  const headlinePages = headlinesByFile(answers);
+  for (const [name, headlines] of Object.entries(headlinePages)) {
+    const path = join(ROOT, name);
+    await writeFile(path, withHeadlines(await readFile(path, "utf8"), headlines, answers));
+    format(path);
+  }
+  console.log(`Wrote ${Object.keys({ ...PAGES, ...headlinePages }).join(", ")}`);
 }
 
 function asRuntime(name: string): Runtime {

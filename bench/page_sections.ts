@@ -610,16 +610,16 @@ export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows)
   by !== undefined
 );
 
-/** The pages with figures, by their paths. The manual has the main tables. */
+/** The pages with figures, by their paths. */
 export const PAGES: Readonly<Record<string, Page>> = {
-  "docs/project/performance.md": {
+  "contributing/performance.md": {
     introduction: INTRODUCTION,
     sections: [data, application, calls, startUp, edge, events, workflows],
   },
   "bench/figures.md": {
     introduction: `# Further figures
 
-[Performance](../docs/project/performance.md) has the main figures, and explains how they are measured and how to read them.`,
+[Performance](../contributing/performance.md) has the main figures, and explains how they are measured and how to read them.`,
     sections: [compiler, stores, growth],
   },
 };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
-import { headlinesOf, withHeadlines } from "./headlines.ts";
+import { headlinesByFile, headlinesOf, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { PAGES } from "./page_sections.ts";
 import { perCall, type Question } from "./question.ts";
@@ -243,17 +243,19 @@ describe("what figures come to", () => {
     );
   });
 
-  test("the README shows the stored results", async () => {
+  test("the README and the manual show the stored results", async () => {
     const answers = await Promise.all(
       (await questions()).map(async (one) => ({ question: one, result: await readResult(one.name) })),
     );
-    const written = await readFile(new URL("../README.md", import.meta.url), "utf8");
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
-    assert.deepEqual(
-      words(written),
-      words(withHeadlines(written, headlinesOf(answers), answers)),
-      "run `deno task bench --report`",
-    );
+    for (const [name, headlines] of Object.entries(headlinesByFile(answers))) {
+      const written = await readFile(new URL(`../${name}`, import.meta.url), "utf8");
+      assert.deepEqual(
+        words(written),
+        words(withHeadlines(written, headlines, answers)),
+        "run `deno task bench --report`",
+      );
+    }
   });
 
   test("the README's first rows are the best and the worst call on any runtime", async () => {

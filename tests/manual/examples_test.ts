@@ -14,6 +14,7 @@ import { after, before, describe, test } from "node:test";
 import { currentRuntime, ROOT, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
 import { snippetsOf } from "../support/snippets.ts";
+import { RENAMED_FIELD_REPORT } from "./renamed_field.ts";
 
 const here = currentRuntime();
 const next = RUNTIMES[(RUNTIMES.indexOf(here) + 1) % RUNTIMES.length]!;
@@ -164,9 +165,7 @@ describe("README's tour", () => {
     assert.equal(await play(folder, { runtime: next }), output);
   });
 
-  test("muon check prints what README shows for the renamed field", async () => {
-    const readme = await readFile(join(ROOT, "README.md"), "utf8");
-    const [, shown] = /`muon\scheck\smain\.ts`[^`]*`muon`\scommand:\n\n```text\n([\s\S]*?)```/.exec(readme);
+  test("muon check reports a renamed field", async () => {
     const env = { MICRO_REGISTRY_ADDRESS: join(folder, "registry"), MUON_NAMESPACE: "greeter" };
     await using running = spawnOn(here, join(folder, "main.ts"), { env });
     await running.ready(/^muon: greeter/m);
@@ -177,6 +176,6 @@ describe("README's tour", () => {
       env,
     });
     assert.equal(await check.exited, 1);
-    assert.equal(check.stdout + check.stderr, shown);
+    assert.equal(check.stdout + check.stderr, RENAMED_FIELD_REPORT);
   });
 });

@@ -12,6 +12,7 @@ import { without } from "../../tools/programs.ts";
 import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { OneRuntime } from "../support/one_runtime.ts";
 import { repository } from "../support/package.ts";
+import { RENAMED_FIELD_REPORT } from "./renamed_field.ts";
 
 const skip = without("git");
 const NAMES = { deno: "Deno", bun: "Bun", node: "Node" };
@@ -76,16 +77,17 @@ for (const runtime of RUNTIMES) {
       );
     }
 
-    const { text, printed: [greeted, checked], ts } = readme;
-    const row = text.split("\n").find((line) => line.startsWith(`| ${name} `));
-    const [serveMain, callMain, muon] = [...row.matchAll(/`(.*?)`/g)].map(([, command]) => command);
+    const { text, printed: [greeted], ts } = readme;
+    const serveMain = serve.replace(/greeter\.ts.*/, "main.ts");
+    assert.ok(text.replaceAll(/\s+/g, " ").includes(`\`${serveMain}\``), serveMain);
+    const [callMain, muon] = [call, look.replace(/ call .*/, "")];
     await saveFiles(cwd, ts);
     await using service = machine.start(serveMain, { cwd });
     await service.ready(/greeter 1\.0\.0/);
     assert.equal(await machine.sh(callMain, { cwd }), greeted);
     await saveFiles(cwd, [ts[0].replaceAll("greeting", "text").replace("1.0.0", "1.1.0")]);
     const output = await machine.sh(`${muon} check main.ts 2>&1`, { cwd, code: 1 });
-    assert.equal(output.replace(/^.*Task.*\n/, ""), checked);
+    assert.equal(output.replace(/^.*Task.*\n/, ""), RENAMED_FIELD_REPORT);
   });
 }
 

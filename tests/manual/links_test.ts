@@ -114,11 +114,11 @@ describe("the pages", () => {
     const naming = [...pages]
       .filter(([, text]) => text.match(hash)?.some((found) => found !== muonInHex))
       .map(([page]) => page);
-    assert.deepEqual(naming, ["docs/guides/upgrading.md", "contributing/stored_formats.md"]);
+    assert.deepEqual(naming, ["contributing/stored_formats.md"]);
   });
 
   test("speak of no preview, and of the edition only to upgrade", () => {
-    const aboutUpgrades = ["CHANGELOG.md", "docs/guides/upgrading.md", "contributing/stored_formats.md"];
+    const aboutUpgrades = ["CHANGELOG.md", "docs/releases/0.2.0.md", "contributing/stored_formats.md"];
     const found = [...pages].filter(([page, text]) =>
       /\bpreviews?\s+(?:up to )?\d/i.test(text) ||
       (/\bedition\b/i.test(text) && !aboutUpgrades.includes(page))
@@ -130,7 +130,7 @@ describe("the pages", () => {
     const aboutReleases = [
       "docs/guides/upgrading.md",
       "docs/reference/stored_formats.md",
-      "docs/tested.md",
+      "docs/releases/0.2.0.md",
     ];
     const history = /\b(?:earlier|older|old|previous)\s+releases?\b/gi;
     const found = [...pages]
@@ -140,12 +140,15 @@ describe("the pages", () => {
   });
 
   test("of docs/ are reached from README", () => {
-    // README links the index, and the index every page.
+    // README links the index, and the index every page. The changelog links the pages of earlier releases.
     const reached = new Set(
       ["README.md", "docs/README.md"].flatMap((page) =>
         targetsOf(page, pages.get(page)!).map(({ path }) => path)
       ),
     );
+    for (const { path } of targetsOf("CHANGELOG.md", pages.get("CHANGELOG.md")!)) {
+      if (path.startsWith("docs/releases/")) reached.add(path);
+    }
     const docs = [...pages.keys()].filter((page) => page.startsWith("docs/"));
     assert.deepEqual(docs.filter((page) => !reached.has(page)), []);
   });

@@ -1,4 +1,4 @@
-/** docs/tutorial.md as one shell script, from the packed package. The page itself uses Deno and Bun. */
+/** docs/tutorial.md as one shell script, from the packed package. Only its optional last step uses Deno. */
 // test: installs
 // test: once
 // test: very heavy
@@ -38,11 +38,12 @@ function commandsOf({ language, code, path }) {
     const versions = String.raw`muon get orders | grep -o '^orders [0-9.]*'`;
     return version === undefined ? [save] : [save, `prints ${quoted(versions)} 'orders ${version}'`];
   }
-  if (code === "muon dev\n") return ["muon dev &", "DEV=$!", "prints 'muon list' catalog"];
+  if (code === "muon dev\n") return ["muon dev &", "DEV=$!", "prints 'muon list | xargs' 'catalog shop'"];
   if (language === "sh") {
+    // The page offers Deno's runner, too.
+    const withDeno = "$& && deno test -A --sanitize-ops --sanitize-resources shop_test.ts";
     return [
-      code.replace("deno test", "$& --sanitize-ops --sanitize-resources")
-        .replace(/^muon doctor$/m, "prints '$& >&2; echo $?' 0"),
+      code.replace("bun test shop_test.ts", withDeno).replace(/^muon doctor$/m, "prints '$& >&2; echo $?' 0"),
     ];
   }
   if (language !== "console") return [];

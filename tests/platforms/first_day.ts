@@ -35,7 +35,6 @@ export async function createProject(
   await cp(join(ROOT, "tests", "platforms", "first_day"), folder, { recursive: true });
   const { devDependencies: { tsx, zod } } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
   const dependencies = { "@muon/muon": from ?? `file:${(await builtPackage()).tarball}`, tsx, zod };
-  const workflow = await blockWith("README.md", "class Trials");
   // This folder has no muon.json that would give the command the same namespace.
   const withoutNamespace = async (text: string) =>
     (await blockWith("README.md", text)).replace('{ namespace: "greeter" }', "{}");
@@ -43,7 +42,6 @@ export async function createProject(
     "package.json": JSON.stringify({ type: "module", dependencies }),
     "main.ts": await withoutNamespace("// main.ts"),
     "client.ts": await withoutNamespace("// client.ts"),
-    "trials.ts": `import { run } from "@muon/muon";\n${workflow}await run(Trials);\n`,
   };
   for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text);
   await runNpm(["install", "--prefer-offline", "--no-audit", "--no-fund", ...flags], folder);

@@ -10,6 +10,11 @@ export async function shopFiles(): Promise<Record<string, string>> {
   const sources = blocks.filter(({ path }) => path !== undefined && !path.endsWith("_test.ts"));
   return {
     ...Object.fromEntries(sources.map(({ path, code }) => [path, code])),
+    // The site of a new project, without its sample service.
+    "web.ts": `import { defineWeb, docsPage, openApiDocument } from "@muon/muon/web";
+
+export default defineWeb({ handlers: [openApiDocument, docsPage] });
+`,
     "muon.json": '{ "namespace": "shop" }\n',
   };
 }
