@@ -5,6 +5,7 @@ import { inMemory } from "@muon/muon/testing";
 import * as z from "zod";
 
 async function insertAll(pages: string[]) {
+  await sleep(10); // Insert the rows with one statement.
   console.log("inserted", pages.join(" "));
 }
 
