@@ -129,7 +129,6 @@ describe("the pages", () => {
   test("of docs/ speak of earlier releases only where these are the subject", () => {
     const aboutReleases = [
       "docs/guides/upgrading.md",
-      "docs/reference/stored_formats.md",
       "docs/releases/0.2.0.md",
     ];
     const history = /\b(?:earlier|older|old|previous)\s+releases?\b/gi;

@@ -11,10 +11,7 @@ export async function shopFiles(): Promise<Record<string, string>> {
   return {
     ...Object.fromEntries(sources.map(({ path, code }) => [path, code])),
     // The site of a new project, without its sample service.
-    "web.ts": `import { defineWeb, docsPage, openApiDocument } from "@muon/muon/web";
-
-export default defineWeb({ handlers: [openApiDocument, docsPage] });
-`,
+    "web.ts": await readFile(join(ROOT, "examples/deploy/web.ts"), "utf8"),
     "muon.json": '{ "namespace": "shop" }\n',
   };
 }

@@ -16,6 +16,7 @@ const MOVED_PAGES: Readonly<Record<string, string>> = {
   "guides/event_history": "reference/events#search-stored-events",
   "guides/events_of_other_programs": "reference/events#events-of-other-programs",
   "guides/events_that_are_not_lost": "guides/events",
+  "guides/find_a_failure": "guides/see_what_is_running#find-the-cause-of-a-failure",
   "guides/identity_providers": "reference/identity_providers",
   "guides/join_grpc": "guides/grpc#join-a-grpc-system",
   "guides/namespaces": "guides/several_hosts#namespaces",
