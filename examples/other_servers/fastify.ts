@@ -10,13 +10,14 @@ await service.start();
 // Fastify's own 503 would close an EventSource for good.
 const app = Fastify({ return503OnClosing: false });
 app.post("/echo", (request) => request.body);
-app.register(async (scope) => {
+app.register((scope, _options, registered) => {
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser("*", (_request, _body, done) => done(null));
   scope.all("/*", ({ ip, raw }, reply) => {
     const listener = getRequestListener((request) => handler(request, { clientAddress: ip }));
     return listener(raw, reply.hijack().raw);
   });
+  registered();
 });
 app.addHook("preClose", async () => {
   await service.stop();
