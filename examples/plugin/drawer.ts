@@ -14,7 +14,7 @@ export function openDrawer(): Backend {
     name: "drawer",
     can: { steps: 100, durable: false, minTtl: 1, maxValue: 65_536 },
     read: (key) => roundTrip(entryOf(key)),
-    scan: async (prefix) => [...entries.values()].filter(({ key }) => key.startsWith(prefix)),
+    scan: (prefix) => roundTrip([...entries.values()].filter(({ key }) => key.startsWith(prefix))),
     // All steps or none: one transaction.
     async swap(steps) {
       await roundTrip();
