@@ -98,5 +98,7 @@ test("the navigation has every page of the manual", async () => {
     { entries, groups }: Group,
   ): string[] => [...entries.map(({ path }) => path), ...groups.flatMap(pathsOf)];
   const listed = new Set([INDEX, ...navigationOf(manual).flatMap(pathsOf)]);
-  assert.deepEqual([...manual.keys()].filter((path) => path.startsWith("docs/") && !listed.has(path)), []);
+  // The changelog links the pages of earlier releases.
+  const isInManual = (path: string) => /^docs\/(?!releases\/)/.test(path);
+  assert.deepEqual([...manual.keys()].filter((path) => isInManual(path) && !listed.has(path)), []);
 });
