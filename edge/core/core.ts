@@ -15,7 +15,8 @@ import { checkGuards, guardResourcesOf, prepareInterceptors } from "../../runtim
 import type { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../../runtime/server/ops.ts";
 import type { Recorder } from "../../runtime/tracing/recorder.ts";
-import { type Handled, NOTHING_SERVED, servesNothing } from "../../runtime/server/served.ts";
+import type { Handled } from "../../runtime/base/model/definition.ts";
+import { NOTHING_SERVED, servesNothing } from "../../runtime/server/served.ts";
 import { captureContext, importApart } from "../../runtime/base/system/async_context.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/base/system/edge_key.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";

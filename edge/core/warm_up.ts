@@ -9,10 +9,9 @@
  */
 
 import type { Context } from "../../runtime/base/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Handled, ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import { hasHttpRoutes } from "./site.ts";
 import type { AnySchema } from "../../runtime/base/schema/schema.ts";
-import type { Handled } from "../../runtime/server/served.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 import { EdgeCore, type EdgeCoreOptions } from "./core.ts";

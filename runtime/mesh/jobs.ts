@@ -6,7 +6,7 @@
 
 import { CallStats } from "../base/model/call_stats.ts";
 import type { Context } from "../base/model/context.ts";
-import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { Handled, ServiceDefinition } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../base/model/job.ts";
 import { isWorkflow } from "../server/workflows.ts";
@@ -20,7 +20,6 @@ import { untilAborted } from "../base/util/async.ts";
 import { byStatus, counter, gauge } from "../base/util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
-import type { Handled } from "../server/served.ts";
 import type { Components } from "./components.ts";
 import { scoped } from "../base/system/scopes.ts";
 

@@ -7,20 +7,13 @@
 import {
   checkServiceName,
   DEFAULT_VERSION,
+  type Handled,
   handlerOf,
   type ServiceDefinition,
   type SubscriptionDefinition,
 } from "../base/model/definition.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/settings.ts";
-
-/** A definition and the object that implements it. */
-export interface Handled {
-  /** Endpoints and subscriptions. */
-  readonly definition: ServiceDefinition;
-  /** The object whose members are called. */
-  readonly implementation: object;
-}
 
 /** A function that handles the events of a topic. */
 export interface Subscribed extends Omit<SubscriptionDefinition, "member"> {

@@ -18,7 +18,7 @@ import { callDefaults, type ClientMethod, createProxy } from "../client/client.t
 import { PendingCall } from "../client/pending_call.ts";
 import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
 import type { Context, Topic } from "../base/model/context.ts";
-import { type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
+import { type Handled, type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../base/model/merge_definitions.ts";
 import { importApart } from "../base/system/async_context.ts";
@@ -55,7 +55,7 @@ import {
   withSettings,
 } from "../config/settings.ts";
 import { flagAsked, formatAsked, giveUp } from "./internal/startup_failure.ts";
-import { type Handled, servedBy, type Subscribed } from "../server/served.ts";
+import { servedBy, type Subscribed } from "../server/served.ts";
 import { unobservedErrors } from "../mesh/mesh_core.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import { ServiceRuntime } from "./internal/service_runtime.ts";

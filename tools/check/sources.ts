@@ -10,7 +10,7 @@ import { filesIn } from "../files.ts";
 import { ROOT } from "../runtimes.ts";
 
 /** The checkout lacks the packages of these examples. The tests that run them check their types. */
-const PROJECTS = ["accounts", "billing", "chat", "conduit", "drizzle", "orms"].map((name) =>
+const PROJECTS = ["accounts", "billing", "chat", "conduit", "drizzle", "orms", "other_servers"].map((name) =>
   join(ROOT, "examples", name)
 );
 

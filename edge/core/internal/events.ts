@@ -18,7 +18,7 @@ import {
   withoutPostponing,
 } from "../../../runtime/events/events.ts";
 import { postponesEvents } from "../../../runtime/server/guard.ts";
-import type { Handled } from "../../../runtime/server/served.ts";
+import type { Handled } from "../../../runtime/base/model/definition.ts";
 import { captureContext } from "../../../runtime/base/system/async_context.ts";
 import type { EdgeMeshFactoryOptions } from "./mesh_factory.ts";
 import type { EdgeOptions } from "../options.ts";

@@ -7,7 +7,7 @@
 
 import { createHostedJob } from "../../../runtime/mesh/jobs.ts";
 import { storedNameOf } from "../../../runtime/base/model/job.ts";
-import type { Handled } from "../../../runtime/server/served.ts";
+import type { Handled } from "../../../runtime/base/model/definition.ts";
 import type { EdgeEventDependencies } from "./events.ts";
 import { type EdgeInvocation, outgoingOf } from "../invocation.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Handled } from "../../../runtime/server/served.ts";
+import type { Handled } from "../../../runtime/base/model/definition.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { valueText } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";

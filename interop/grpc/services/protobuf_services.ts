@@ -5,8 +5,7 @@
  * @module
  */
 
-import type { Handled } from "../../../runtime/server/served.ts";
-import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
+import type { Handled, ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import type { Endpoint } from "../../../runtime/base/model/endpoint.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { packageOf } from "../../../runtime/base/model/proto_file.ts";

@@ -5,9 +5,8 @@
  * @module
  */
 
-import type { Handled } from "../../../runtime/server/served.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
-import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
+import type { Handled, ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import type { ProtoFile } from "../../../runtime/base/model/proto_file.ts";
 import { iterateUntil } from "../../../runtime/base/util/async.ts";
 import { type ProtoSymbol, symbolsOf } from "../../protobuf/derived/descriptor.ts";

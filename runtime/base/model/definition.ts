@@ -141,6 +141,14 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly workflows?: Readonly<Record<string, Pick<Endpoint, "input" | "output">>>;
 }
 
+/** A definition and the object that implements it. */
+export interface Handled {
+  /** Endpoints and subscriptions. */
+  readonly definition: ServiceDefinition;
+  /** The object whose members are called. */
+  readonly implementation: object;
+}
+
 /** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */
 export type ImplementedBy<T, I> = ServiceDefinition<T> & { readonly "~implementation"?: I };
 

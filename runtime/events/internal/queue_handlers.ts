@@ -12,9 +12,8 @@ import {
   type SubscribeOptions,
 } from "../../broker/broker.ts";
 import { uniqueIdOf } from "../../broker/rules.ts";
-import type { SubscriptionDefinition } from "../../base/model/definition.ts";
+import type { Handled, SubscriptionDefinition } from "../../base/model/definition.ts";
 import type { RetryPolicy } from "../../base/model/policy.ts";
-import type { Handled } from "../../server/served.ts";
 import type { RunInContext } from "../../base/system/async_context.ts";
 import type { Logger } from "../../base/log/log.ts";
 

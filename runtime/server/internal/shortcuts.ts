@@ -4,9 +4,8 @@
  * @module
  */
 
-import type { EndpointDefinition } from "../../base/model/definition.ts";
+import type { EndpointDefinition, Handled } from "../../base/model/definition.ts";
 import type { Interceptor } from "../../base/model/interceptor.ts";
-import type { Handled } from "../served.ts";
 
 /** The service and method in whose interceptors a {@link Shortcut} is listed. */
 export interface ShortcutTarget extends Handled {

@@ -11,6 +11,7 @@ import {
   checkServiceName,
   checkTopicName,
   deliveryProblem,
+  type Handled,
   receiversProblem,
   type ServiceDefinition,
   SUBSCRIBE_OPTIONS,
@@ -19,7 +20,7 @@ import {
 import { interceptorsProblem } from "../../base/model/interceptor.ts";
 import { checkNames } from "../../base/model/policy.ts";
 import { schemaProblem } from "../../base/schema/schema.ts";
-import type { Handled, Subscribed } from "../../server/served.ts";
+import type { Subscribed } from "../../server/served.ts";
 import type { SubscribeToOptions } from "../service.ts";
 
 /**

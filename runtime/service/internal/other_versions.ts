@@ -5,13 +5,12 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../../base/model/definition.ts";
+import type { Handled, ServiceDefinition } from "../../base/model/definition.ts";
 import { schemaHash } from "../../base/schema/description.ts";
 import { jsonSchema } from "../../base/schema/schema.ts";
 import type { Registry } from "../../registry/registry.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import { deadlineIn, until } from "../../base/system/phases.ts";
-import type { Handled } from "../../server/served.ts";
 
 /** How long the result of a registry lookup is cached, in ms. It is also the timeout of the lookup. */
 const LOOKUP_TTL = 1_000;
