@@ -82,6 +82,25 @@ export const WORKER_COMMANDS: readonly string[] = ["list", "get", "health", "cal
 /** The kind of a command's positional argument, so that shell completion can offer the existing values. */
 export type ArgumentKind = "command" | "service" | "method" | "topic" | "shell" | "any";
 
+/** An entry in the list of commands, which loads its command on demand. */
+export interface CommandEntry {
+  /** The command's name. */
+  readonly name: string;
+  /** Other names of the command, some of them from Go Micro. @default {none} */
+  readonly aliases?: readonly string[];
+  /** The heading under which the overview lists the command. If it is `undefined`, the overview leaves the command out. */
+  readonly group?: "Look" | "Use" | "Build" | "Serve" | "Registry";
+  /**
+   * Whether the command can run for a remote user, at a sidecar or in a chat. Such a command must not start programs,
+   * and may use files only through `input.ts` and `output_file.ts`.
+   *
+   * @default {false}
+   */
+  readonly remote?: boolean;
+  /** Imports the command's module. */
+  load(): Promise<{ readonly default: Command }>;
+}
+
 /** A command of the `muon` command line. */
 export interface Command<F extends OwnFlags = OwnFlags> {
   /** What the command does, in one line. */

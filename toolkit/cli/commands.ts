@@ -4,26 +4,7 @@
  * @module
  */
 
-import type { Command } from "./command.ts";
-
-/** An entry in the list of commands, which loads its command on demand. */
-export interface CommandEntry {
-  /** The command's name. */
-  readonly name: string;
-  /** Other names of the command, some of them from Go Micro. @default {none} */
-  readonly aliases?: readonly string[];
-  /** The heading under which the overview lists the command. If it is `undefined`, the overview leaves the command out. */
-  readonly group?: "Look" | "Use" | "Build" | "Serve" | "Registry";
-  /**
-   * Whether the command can run for a remote user, at a sidecar or in a chat. Such a command must not start programs,
-   * and may use files only through `input.ts` and `output_file.ts`.
-   *
-   * @default {false}
-   */
-  readonly remote?: boolean;
-  /** Imports the command's module. */
-  load(): Promise<{ readonly default: Command }>;
-}
+import type { CommandEntry } from "./command.ts";
 
 /** All commands, in the order of the overview. */
 export const COMMANDS: readonly CommandEntry[] = [

@@ -6,8 +6,8 @@
 
 import { asksForHelp, takesValue, tokensOf } from "../../runtime/config/settings.ts";
 import { nearest } from "../../runtime/base/util/suggest.ts";
-import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
-import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
+import { type CommandEntry, COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
+import { COMMANDS, findCommand } from "./commands.ts";
 import { globalFlagTakesValue } from "./internal/global_flags.ts";
 import {
   hasFlag,

@@ -3,6 +3,7 @@ import { nearest } from "../../../runtime/base/util/suggest.ts";
 import { meshFlagsHelpText } from "../../process/command_line.ts";
 import {
   type Command,
+  type CommandEntry,
   COMMON_FLAGS,
   defineCommand,
   type Io,
@@ -11,7 +12,7 @@ import {
   WORKER_FLAGS,
   wrongUse,
 } from "../command.ts";
-import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
+import { COMMANDS, findCommand } from "../commands.ts";
 import { commandFlagLines, flagLines } from "../view/flag_lines.ts";
 import { jsonLine, printJson } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";

@@ -14,6 +14,7 @@ import type { MeshOptions } from "../../../mod.ts";
 import type { OwnFlags, System } from "../../../plugin.ts";
 import {
   checkCommonFlags,
+  type CommandEntry,
   COMMON_FLAGS,
   type Io,
   PROXY_FLAGS,
@@ -21,7 +22,6 @@ import {
   WORKER_COMMANDS,
   WORKER_FLAGS,
 } from "../command.ts";
-import type { CommandEntry } from "../commands.ts";
 import { bugFailureOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, unusedVariableNotices, withoutUnusedFlags } from "./global_flags.ts";
 import { currentProjectNamespace } from "./project.ts";
