@@ -184,7 +184,8 @@ test("no caller can supply an account", async () => {
   await assert.rejects(mesh.publish(placed, {}, { metadata }), { status: "invalid_argument" });
   assert.equal((await next(shop.publish(undefined, { metadata }))).result, "unauthenticated");
   const stored = mesh.use(orders).set("b", 1, { publish: event(placed, {}, { metadata }) });
-  assert.equal((await next(stored)).result, "unauthenticated");
+  await assert.rejects(stored, { status: "invalid_argument" });
+  assert.equal(await mesh.use(orders).get("b"), undefined);
 
   await mesh.use(auth).setRule({
     id: "kv",
