@@ -282,9 +282,11 @@ const TABLE = [
   ["DELETE /orders/1", gets({ id: 1 })],
   ["DELETE /orders/2", json({ q: "why" }), gets({ id: 2, q: "why" })],
   ["PATCH /orders/1", json({ until: null }, "application/merge-patch+json"), gets({ id: 1, until: null })],
+  ["PATCH /orders/1?id=2", json({}), refused(400, /^id has two values/)],
+  ["PATCH /orders/1", json({ id: 3 }), refused(400, /^id has two values/)],
   [
-    "PATCH /orders/1?id=2&filter.owner=a",
-    json({ id: 3, filter: { price: { max: 1 } } }),
+    "PATCH /orders/1?id=1&filter.owner=a",
+    json({ id: 1, filter: { price: { max: 1 } } }),
     gets({ id: 1, filter: { owner: "a", price: { max: 1 } } }),
   ],
   [
@@ -319,8 +321,10 @@ const TABLE = [
   ["POST /pay?v=7&kind=card", gets(["7", "undefined", "undefined"])],
   ["POST /pay?v=7&kind=coin", gets([7, "undefined", "undefined"])],
   ["POST /pay?v=7&kind=gold", refused(400, /kind: /)],
-  ["POST /pay/card?v=7&kind=cash", gets(["7", "undefined", "undefined"])],
-  ["POST /pay/card", form("v=7&kind=cash&at=2026-01-01"), gets(["7", "object", "undefined"])],
+  ["POST /pay/card?v=7&kind=cash", refused(400, /^kind has two values/)],
+  ["POST /pay/card", form("v=7&kind=cash&at=2026-01-01"), refused(400, /^kind has two values/)],
+  ["POST /pay/card?v=7", gets(["7", "undefined", "undefined"])],
+  ["POST /pay/card", form("v=7&at=2026-01-01"), gets(["7", "object", "undefined"])],
   ["POST /pay?v=7", json({ kind: "card" }), gets(["7", "undefined", "undefined"])],
   [
     "POST /pay",
@@ -378,6 +382,11 @@ const TABLE = [
   // The body as it was sent
   [
     "POST /hooks/1?payload=AA",
+    { headers: type("application/json"), body: "{ }" },
+    refused(400, /^payload has two values/),
+  ],
+  [
+    "POST /hooks/1",
     { headers: type("application/json"), body: "{ }" },
     gets({ id: 1, payload: "bytes 7b207d" }),
   ],
@@ -444,7 +453,9 @@ const TABLE = [
       byString: { k: { oneBool: true } },
     }),
   ],
-  ["POST /mirror/a", json({ oneString: "b", one_string: "c" }), gets({ oneString: "a" })],
+  ["POST /mirror/a", json({ oneString: "b" }), refused(400, /^oneString has two values/)],
+  ["POST /mirror/a", json({ one_string: "c" }), refused(400, /has two values/)],
+  ["POST /mirror/a", json({ one_string: "a" }), gets({ oneString: "a" })],
   ["POST /mirror/a?oneLevel=HIHG", refused(400, /^oneLevel must be one of LEVEL_UNSPECIFIED, /)],
   [
     "POST /mirror/a",
