@@ -76,7 +76,7 @@ export class Payloads implements PayloadRecorder {
   /** Adds the payloads to the calls and spans in a stream of `Debug.Recent`. */
   async *addedTo(recent: AsyncIterable<Recent>): AsyncGenerator<Recent, void> {
     for await (const item of recent) {
-      const emptyItem = { calls: [], spans: [], lines: [] };
+      const emptyItem: Recent = { calls: [], spans: [], lines: [] };
       for (const kind of ["calls", "spans"] as const) {
         for (let offset = 0; offset < item[kind].length; offset += MAX_SPANS_PER_ITEM) {
           const batch = item[kind].slice(offset, offset + MAX_SPANS_PER_ITEM);
