@@ -22,6 +22,8 @@ export interface RunOptions {
   readonly shared: string;
   /** Time after which the process is killed, in ms. */
   readonly timeout: number;
+  /** Kills the process. */
+  readonly signal?: AbortSignal;
   /** Whether the file may stop at its first failure. @default {false} */
   readonly bail?: boolean;
   /** More environment variables. */

@@ -24,6 +24,10 @@ export interface TestFlags {
   readonly jobs: number;
   /** Time after which a process is killed, in ms. `undefined`: it depends on the file. */
   readonly timeout: number | undefined;
+  /** Whether the runs that have passed, by their saved results, are left out. Never in CI. */
+  readonly continues: boolean;
+  /** Time after which the command stops, in ms. */
+  readonly sitting: number | undefined;
   /** How many of the runs with the most CPU time are listed at the end. */
   readonly dearest: number;
   /** Whether each file gets its own process. */
@@ -50,6 +54,8 @@ export function readTestFlags(): TestFlags {
       // Two for each core, as many tests wait for servers.
       jobs: { type: "string", default: String(Math.min(availableParallelism() * 2, 8)) },
       timeout: { type: "string" },
+      continue: { type: "boolean", default: false },
+      minutes: { type: "string" },
       dearest: { type: "string" },
       isolate: { type: "boolean", default: false },
       bare: { type: "boolean", default: false },
@@ -68,12 +74,22 @@ export function readTestFlags(): TestFlags {
     runtimes: values.runtime.split(",").map(asRuntime),
     jobs: asCount("jobs", values.jobs),
     timeout: values.timeout === undefined ? undefined : asCount("timeout", values.timeout) * 1000,
+    continues: values.continue && !ci,
+    sitting: values.minutes === undefined ? undefined : asMinutes(values.minutes),
     dearest: values.dearest === undefined ? 0 : asCount("dearest", values.dearest),
     isolate,
     bare,
     ci,
     root,
   };
+}
+
+/** Returns the value of `--minutes` in ms. */
+function asMinutes(text: string): number {
+  const minutes = Number(text);
+  // A timer cannot wait longer than 24 days.
+  if (minutes > 0 && minutes <= 10_000) return Math.ceil(minutes * 60_000);
+  throw new RangeError(`--minutes=${text}: a number above 0, and at most 10000`);
 }
 
 function stagesOf(

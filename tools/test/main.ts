@@ -4,7 +4,7 @@
  *
  * ```
  * deno task test [--runtime=deno,bun,node] [--jobs=4] [--timeout=600] [--dearest=20] [--isolate] [--ci] [--bare]
- *   [--root=folder] [part of a path]…
+ *   [--continue] [--minutes=60] [--root=folder] [part of a path]…
  * deno task test:all [--stage=ci] [the same]
  * deno task test:long [--group=kafka] [the same]
  * ```
@@ -33,6 +33,7 @@ import { doJobs, type Job, jobsOf } from "./jobs.ts";
 import { Output } from "./output.ts";
 import { isPartial, readTestFile, type Run, runsOf, timeLimitOf } from "./plan.ts";
 import { killAll } from "./process.ts";
+import { SavedResults, verdictOf } from "./results.ts";
 import { runTogether } from "./shared_process.ts";
 
 let flags: TestFlags;
@@ -64,8 +65,15 @@ const hiddenEnv = { PATH, MUON_TEST_BARE: "true" };
 // In CI, a file sees the machine's programs only once it asks for one (`without` of programs.ts).
 const ciEnv = { PATH, MUON_TEST_PATH: process.env.PATH ?? "", MUON_REQUIRE_BACKENDS: "true" };
 
-const output = new Output(runs.length);
-await doJobs(jobsOf(runs, flags), { limit: flags.jobs, run: runJob });
+const saved = new SavedResults(flags.root);
+// A new pass forgets the results of its runs. Otherwise, continuing it would take those of an earlier pass.
+if (!flags.continues) { for (const run of runs) saved.forget(run); }
+const results = new Map(runs.map((run) => [run, flags.continues ? saved.read(run) : undefined]));
+const { failed = [], missing = [] } = Object.groupBy(runs, (run) => verdictOf(results.get(run)));
+
+const sitting = flags.sitting === undefined ? undefined : AbortSignal.timeout(flags.sitting);
+const output = new Output(results, failed.length + missing.length);
+for (const part of [failed, missing]) await doJobs(jobsOf(part, flags), { limit: flags.jobs, run: runJob });
 const note = runs.some(isPartial) && runs.every(({ hidden }) => hidden)
   ? "This command starts no servers. The task test:all also runs the tests that need them."
   : undefined;
@@ -101,6 +109,7 @@ function isNamedRun(run: Run): boolean {
 }
 
 async function runJob(job: Job): Promise<void> {
+  if (sitting?.aborted) return;
   const [{ file, runtime, stage, hidden }] = job;
   const paths = job.map(({ file }) => file.path);
   using _ = output.running(...paths);
@@ -108,9 +117,15 @@ async function runJob(job: Job): Promise<void> {
     ...(stage === "quick" || stage === "ci") && FRUGAL,
     ...hidden || flags.bare ? hiddenEnv : flags.ci ? ciEnv : {},
   };
-  const options = { runtime, root: flags.root, shared, timeout: flags.timeout ?? timeLimitOf(file), env };
+  const timeout = flags.timeout ?? timeLimitOf(file);
+  const options = { runtime, root: flags.root, shared, timeout, env, signal: sitting };
   const outcomes = job.length === 1 ? [await runFile(paths[0]!, options)] : await runTogether(paths, options);
-  for (const outcome of outcomes) output.add(judged(outcome, job[paths.indexOf(outcome.file)]!));
+  // A run that the end of the sitting has killed has no result.
+  if (sitting?.aborted) return;
+  for (const outcome of outcomes) {
+    const run = job[paths.indexOf(outcome.file)]!;
+    output.add(run, saved.save(run, judged(outcome, run)));
+  }
 }
 
 /** Decides whether the tests that a run has skipped are failures. */

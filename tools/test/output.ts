@@ -9,6 +9,9 @@ import { debianPackages, PROGRAMS } from "../programs.ts";
 import { RUNTIMES } from "../runtimes.ts";
 import type { Program } from "../servers/servers.ts";
 import type { Outcome } from "./file.ts";
+import type { Run } from "./plan.ts";
+import type { Result } from "./results.ts";
+import { summaryOfPass } from "./summary.ts";
 
 /** Time between two lines of progress in a log, in ms. A terminal has one line, which changes every second. */
 const LOG_EVERY = 10_000;
@@ -17,7 +20,7 @@ const ERROR_LENGTH = 400;
 
 /** The output of one run. */
 export class Output {
-  readonly #outcomes: Outcome[] = [];
+  readonly #results: Map<Run, Result | undefined>;
   readonly #running = new Set<string>();
   readonly #terminal = process.stdout.isTTY === true;
   readonly #start = performance.now();
@@ -25,10 +28,18 @@ export class Output {
   readonly #runs: number;
   #done = 0;
 
-  /** @param runs How many outcomes are expected. */
-  constructor(runs: number) {
+  /**
+   * @param results All runs of the pass, with the results that earlier sittings have saved.
+   * @param runs How many runs this sitting has.
+   */
+  constructor(results: ReadonlyMap<Run, Result | undefined>, runs: number) {
+    this.#results = new Map(results);
     this.#runs = runs;
     this.#showProgress();
+  }
+
+  get #outcomes(): Outcome[] {
+    return [...this.#results.values()].filter((result) => result !== undefined);
   }
 
   /** Shows the files of a process as running until the result is disposed. */
@@ -43,10 +54,10 @@ export class Output {
     };
   }
 
-  /** Counts an outcome, and prints it if it failed. */
-  add(outcome: Outcome): void {
-    this.#outcomes.push(outcome);
-    const { runtime, file, failed, output } = outcome;
+  /** Counts the result of a run, and prints it if it failed. */
+  add(run: Run, result: Result): void {
+    this.#results.set(run, result);
+    const { runtime, file, failed, output } = result;
     if (failed.length === 0) return;
     this.#print(`\n──── ${runtime}: ${file}`);
     for (const name of failed) this.#print(`FAILED  ${name}`);
@@ -54,7 +65,7 @@ export class Output {
   }
 
   /**
-   * Prints the summary. Returns whether all went well.
+   * Prints the summary. Returns whether each run has a result, and none has failed.
    *
    * @param options `dearest`: lists so many runs, those with the most CPU time. `note`: a line about the whole command.
    */
@@ -66,6 +77,7 @@ export class Output {
     for (const runtime of RUNTIMES) {
       this.#showSum(runtime, this.#outcomes.filter((outcome) => outcome.runtime === runtime));
     }
+    for (const line of summaryOfPass(this.#results)) this.#print(line);
     if (note !== undefined) this.#print(note);
     this.#showSkipped();
     const failed = this.#outcomes.filter(({ failed }) => failed.length > 0);
@@ -75,7 +87,7 @@ export class Output {
     }
     const total = sum(this.#outcomes);
     this.#print(`\n${total.passed} passed, ${total.failed} failed`);
-    return total.failed === 0;
+    return total.failed === 0 && this.#outcomes.length === this.#results.size;
   }
 
   #showProgress(): void {

@@ -41,10 +41,15 @@ export function killAll(): void {
  * Runs a command in its own process group. Kills what is left of the group at the end.
  *
  * @param options `timeout`: time after which the process is killed, in ms. `shared`: a folder for temporary files.
+ * `signal`: kills the process.
  */
 export async function runProcess(
   command: Command,
-  { timeout, shared }: { readonly timeout: number; readonly shared: string },
+  { timeout, shared, signal }: {
+    readonly timeout: number;
+    readonly shared: string;
+    readonly signal?: AbortSignal;
+  },
 ): Promise<Ended> {
   const start = performance.now();
   const times = join(shared, `${randomUUID()}.times`);
@@ -61,9 +66,13 @@ export async function runProcess(
     late = true;
     killGroup(child);
   }, timeout);
+  const kill = (): void => killGroup(child);
+  if (signal?.aborted) kill();
+  signal?.addEventListener("abort", kill);
   child.on("exit", () => {
     clearTimeout(timer);
-    killGroup(child);
+    signal?.removeEventListener("abort", kill);
+    kill();
   });
   // Child processes may keep the output open. `close` is emitted when they are gone, too.
   await new Promise((resolve, reject) => child.on("close", resolve).on("error", reject));

@@ -71,7 +71,7 @@ export async function runTogether(files: readonly string[], options: RunOptions)
     });
   }));
   const isExplained = ended.problem === undefined || outcomes.some(({ failed }) => failed.length > 0);
-  return isExplained ? outcomes : [...outcomes, { ...failure(files.length - 1), output: ended.output }];
+  return isExplained ? outcomes : outcomes.with(-1, { ...failure(files.length - 1), output: ended.output });
 }
 
 function scriptFor(env: Readonly<Record<string, string>>, path?: string): string {
