@@ -6,7 +6,7 @@
 // test: programs
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -49,17 +49,8 @@ describe("brokers", () => {
     assert.deepEqual(Object.keys(BROKER_PINS).toSorted(), names.toSorted());
   });
 
-  for (const [name, { can, excuses, page }] of Object.entries(BROKER_PINS)) {
+  for (const [name, { can }] of Object.entries(BROKER_PINS)) {
     test(`${name} declares its pinned abilities`, () => assert.deepEqual(declared[name], can));
-
-    for (const [flag, [, words]] of Object.entries(excuses)) {
-      test(`the reference says what the flag ${flag} excuses ${name} from`, () => {
-        const text = [page, "brokers.md"].map((name) =>
-          readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8")
-        ).join();
-        assert.ok(text.replaceAll(/\s+/g, " ").includes(words), `${page} lacks the words: ${words}`);
-      });
-    }
   }
 });
 

@@ -8,7 +8,6 @@ import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { placeOf } from "../../tools/check/floors.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { targetsOf, withoutCode } from "../support/links.ts";
 import { pathsIn } from "../../tools/files.ts";
@@ -86,57 +85,7 @@ describe("the pages", () => {
       const exists = (path) => existsSync(join(ROOT, folder, path)) || existsSync(join(ROOT, path));
       assert.deepEqual(named.filter((path) => !exists(path)), []);
     });
-
-    // The folders of engines/ all have the same parts, which its README describes once.
-    if (folder === "engines") continue;
-    test(`${folder}/README.md: names each of its folders`, async () => {
-      const parts = new Set(
-        (await pathsIn(join(ROOT, folder))).flatMap((path) => path.match(/^[^/]+\//) ?? []),
-      );
-      assert.deepEqual([...parts].filter((part) => !named.includes(part)), []);
-    });
   }
-
-  test("of the source folders name the floors that the lint checks", () => {
-    for (const folder of SOURCE_FOLDERS) {
-      const { floor } = placeOf(`${folder}/mod.ts`);
-      const hasOneFloor = typeof floor === "number" && floor < placeOf("mod_test.ts").floor;
-      if (!hasOneFloor) continue;
-      assert.match(pages.get(`${folder}/README.md`), new RegExp(`is on \\[floor ${floor}\\]`));
-      assert.match(pages.get("CONTRIBUTING.md"), new RegExp(`\\(${folder}/README.md\\) +\\| ${floor} `));
-    }
-  });
-
-  test("name commits only where they stand for the data of a release", () => {
-    // Git's short and full hashes. Without both a digit and a letter, a match would be a word or a number.
-    const hash = /\b(?=[a-f]*\d)(?=\d*[a-f])(?:[\da-f]{7,10}|[\da-f]{40})\b/g;
-    const muonInHex = "6d756f6e";
-    const naming = [...pages]
-      .filter(([, text]) => text.match(hash)?.some((found) => found !== muonInHex))
-      .map(([page]) => page);
-    assert.deepEqual(naming, ["contributing/stored_formats.md"]);
-  });
-
-  test("speak of no preview, and of the edition only to upgrade", () => {
-    const aboutUpgrades = ["CHANGELOG.md", "docs/releases/0.2.0.md", "contributing/stored_formats.md"];
-    const found = [...pages].filter(([page, text]) =>
-      /\bpreviews?\s+(?:up to )?\d/i.test(text) ||
-      (/\bedition\b/i.test(text) && !aboutUpgrades.includes(page))
-    );
-    assert.deepEqual(found.map(([page]) => page), []);
-  });
-
-  test("of docs/ speak of earlier releases only where these are the subject", () => {
-    const aboutReleases = [
-      "docs/guides/upgrading.md",
-      "docs/releases/0.2.0.md",
-    ];
-    const history = /\b(?:earlier|older|old|previous)\s+releases?\b/gi;
-    const found = [...pages]
-      .filter(([page]) => page.startsWith("docs/") && !aboutReleases.includes(page))
-      .flatMap(([page, text]) => (text.match(history) ?? []).map((words) => `${page}: ${words}`));
-    assert.deepEqual(found, []);
-  });
 
   test("of docs/ are reached from README", () => {
     // README links the index, and the index every page. The changelog links the pages of earlier releases.

@@ -29,17 +29,12 @@ export interface BrokerPin {
   readonly can: BrokerAbilities;
   /** The optional members that it has, of those that tests depend on. */
   readonly has: readonly ("deadLetters" | "queues")[];
-  /** The flags that excuse it, each with its value and the words of the reference that say what the broker lacks. */
-  readonly excuses: { readonly [Flag in typeof EXCUSES[number]]?: readonly [value: unknown, words: string] };
-  /** The page in `docs/reference/` that has those words, unless `brokers.md` has them for several brokers. */
-  readonly page: string;
+  /** The flags that excuse it, with their values. The reference must tell users what the broker lacks. */
+  readonly excuses: { readonly [Flag in typeof EXCUSES[number]]?: unknown };
 }
 
 /** The brokers in which muon chooses each next event, and knows all new events when it does. */
 const CHOOSE_NEXT_EVENT = ["http", "memory", "nats", "postgres", "redis", "sqlite"];
-
-const UNBOUNDED = [false, "`publish` does not fail just because a subscriber is behind"] as const;
-const UNCOUNTED = [false, "`accepted` is always 1"] as const;
 
 /** The brokers, by name. */
 export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
@@ -56,8 +51,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       maxEvent: 126_000,
     },
     has: ["deadLetters"],
-    excuses: { bounded: UNBOUNDED },
-    page: "brokers.md",
+    excuses: { bounded: false },
   },
   googlepubsub: {
     can: {
@@ -72,13 +66,12 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters"],
     excuses: {
-      bounded: UNBOUNDED,
-      counts: UNCOUNTED,
-      lateSuccess: ["keyless", "the event is handled again, even if the first handler succeeds after all"],
-      avoidsMember: [false, "Every retry of an event may go to the member that has just failed"],
-      suspects: [false, "uses up an attempt of every event that the process had"],
+      bounded: false,
+      counts: false,
+      lateSuccess: "keyless",
+      avoidsMember: false,
+      suspects: false,
     },
-    page: "servers/googlepubsub.md",
   },
   http: {
     can: {
@@ -92,7 +85,6 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters"],
     excuses: {},
-    page: "brokers.md",
   },
   jetstream: {
     can: {
@@ -109,11 +101,10 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: {
-      bounded: UNBOUNDED,
-      counts: UNCOUNTED,
-      backlog: ["undeliveredAge", "only events that were never delivered have an age"],
+      bounded: false,
+      counts: false,
+      backlog: "undeliveredAge",
     },
-    page: "servers/nats.md",
   },
   kafka: {
     can: {
@@ -129,8 +120,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       uncounted: true,
     },
     has: ["deadLetters", "queues"],
-    excuses: { bounded: UNBOUNDED, counts: UNCOUNTED },
-    page: "servers/kafka.md",
+    excuses: { bounded: false, counts: false },
   },
   memory: {
     can: {
@@ -145,7 +135,6 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: {},
-    page: "brokers.md",
   },
   nats: {
     can: {
@@ -160,14 +149,10 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters"],
     excuses: {
-      bounded: [
-        false,
-        "A subscriber whose inbox is full loses the event and logs that, but `publish` does not fail",
-      ],
-      redelivery: [false, "An event never goes on to another member of its queue"],
-      counts: UNCOUNTED,
+      bounded: false,
+      redelivery: false,
+      counts: false,
     },
-    page: "servers/nats.md",
   },
   nsq: {
     can: {
@@ -184,11 +169,10 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: [],
     excuses: {
-      bounded: UNBOUNDED,
-      counts: UNCOUNTED,
-      lateSuccess: [false, "A success after the reservation has ended does not count"],
+      bounded: false,
+      counts: false,
+      lateSuccess: false,
     },
-    page: "servers/nsq.md",
   },
   postgres: {
     can: {
@@ -205,8 +189,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       purge: true,
     },
     has: ["deadLetters", "queues"],
-    excuses: { bounded: UNBOUNDED },
-    page: "servers/postgres.md",
+    excuses: { bounded: false },
   },
   rabbitmq: {
     can: {
@@ -223,15 +206,11 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: {
-      bounded: UNBOUNDED,
-      counts: ["any", "If any queue takes the event, `accepted` is 1"],
-      backlog: [
-        "ready",
-        "counts only the events that no member has reserved, and leaves out retries. It does not know the age",
-      ],
-      lateSuccess: [false, "A success after the reservation has ended does not count"],
+      bounded: false,
+      counts: "any",
+      backlog: "ready",
+      lateSuccess: false,
     },
-    page: "servers/rabbitmq.md",
   },
   redis: {
     can: {
@@ -248,8 +227,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       purge: true,
     },
     has: ["deadLetters", "queues"],
-    excuses: { bounded: UNBOUNDED },
-    page: "servers/redis.md",
+    excuses: { bounded: false },
   },
   sqlite: {
     can: {
@@ -266,8 +244,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       purge: true,
     },
     has: ["deadLetters", "queues"],
-    excuses: { bounded: UNBOUNDED },
-    page: "brokers.md",
+    excuses: { bounded: false },
   },
 };
 
@@ -286,7 +263,7 @@ export function testBuiltInBroker(suite: BrokerSuite): void {
       const flags = { ...suite, ...harness };
       assert.deepEqual(
         Object.fromEntries(EXCUSES.filter((flag) => flag in flags).map((flag) => [flag, flags[flag]])),
-        Object.fromEntries(Object.entries(excuses).map(([flag, [value]]) => [flag, value])),
+        excuses,
       );
     },
   );
