@@ -11,7 +11,7 @@ import process from "node:process";
 import { ROOT } from "./runtimes.ts";
 
 /** The commit of the latest release. */
-export const LAST_RELEASE = "c3e17bbc";
+export const LAST_RELEASE = "8b1e632b";
 
 /** Whether git is installed and has a commit. A shallow clone lacks earlier commits. */
 export function hasCommit(commit: string): boolean {

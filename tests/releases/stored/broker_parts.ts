@@ -254,7 +254,7 @@ export const FOR_LATER: Part = {
 
 /** A queue whose owner is stopped. */
 export const OWNED_QUEUE: Part = {
-  since: "next",
+  since: "8b1e632b",
   async write(muon, options) {
     await using service = muon.createService({ ...options, name: "owner" })
       .subscribe("owned", () => {}, { queue: "owned" });
@@ -270,7 +270,7 @@ export const OWNED_QUEUE: Part = {
 
 /** A postponed event, and a dead letter that is delivered again. Neither has used an attempt. */
 export const UNATTEMPTED: Part = {
-  since: "next",
+  since: "8b1e632b",
   async write(muon, options) {
     await using service = muon.createService({ ...options, name: "limited" }).subscribe(
       "limited",
@@ -298,5 +298,31 @@ export const UNATTEMPTED: Part = {
     await service.start();
     await until(() => received.length === 2, { what: "both events" });
     assert.deepEqual(received.toSorted(), ["letter 1", "postponed 1"]);
+  },
+};
+
+/** The time of a topic's first queue, by which a queue that is deployed with it gets the same events. */
+export const FIRST_QUEUE_TIME: Part = {
+  since: "8b1e632b",
+  async write(muon, options) {
+    await using service = muon.createService({ ...options, name: "early" })
+      .subscribe("launched", () => {}, { queue: "early" });
+    await service.start();
+    await service.publish("launched", order(7));
+    return { firstQueueTime: String(Date.now()) };
+  },
+  async check(muon, options, { firstQueueTime }) {
+    // The time counts for only ten minutes, so this process's clock goes on where the writer has ended.
+    const shift = Number(firstQueueTime) - Date.now();
+    const system = {
+      ...options.system!,
+      clock: { ...options.system!.clock, wall: () => Date.now() + shift },
+    };
+    const received: unknown[] = [];
+    await using service = muon.createService({ ...options, system, name: "late" })
+      .subscribe("launched", (event) => void received.push(event), { queue: "late" });
+    await service.start();
+    await until(() => received.length > 0, { what: "the event from before the second queue" });
+    assert.deepEqual(received, [order(7)]);
   },
 };

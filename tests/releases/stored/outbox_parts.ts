@@ -260,7 +260,7 @@ async function stateOf(muon: Release, mesh: Pick<Mesh, "use">): Promise<OutboxSt
 
 /** An event whose queue is on another broker. It comes before {@link REFUSED}, which counts the refused events. */
 export const MISDIRECTED: Part = {
-  since: "next",
+  since: "8b1e632b",
   async write(muon, options) {
     await using mesh = await muon.connect({ ...options, broker: namedBroker(muon, options) });
     const metadata = { subscriber: "true", topic: "shipped", durable_on: "redis://elsewhere.invalid" };
@@ -330,6 +330,37 @@ export const FOR_ONE_BROKER: Part = {
     await until(() => received.size >= 2, { what: "the events in the outbox" });
     assert.equal(await outbox.cancel("reminded", "far"), true);
     assert.deepEqual(received, new Map([["tomorrow", [order(2), "beta"]], ["now", [order(4), "beta"]]]));
+  },
+};
+
+/** With this address, the processes of other parts leave a withdrawal alone. */
+const TIMER_BROKER = "redis://Events.invalid/6";
+
+/** A timer that has not yet deleted the broker's timer with its topic and id. */
+export const WITHDRAWAL: Part = {
+  since: "8b1e632b",
+  async write(muon, options) {
+    const cancel = (): Promise<never> =>
+      Promise.reject(new muon.MuonError("unavailable", "The broker is down"));
+    const broker = { ...failingBroker(muon, options), address: TIMER_BROKER, cancel };
+    await using mesh = await muon.connect({ ...options, broker });
+    const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    await outbox.add("lapsed", order(5), { id: "trial", delay: LONG });
+    return {};
+  },
+  async check(muon, options) {
+    const withdrawn: string[][] = [];
+    const cancel = (topic: string, id: string): Promise<boolean> => {
+      withdrawn.push([topic, id]);
+      return Promise.resolve(false);
+    };
+    const broker = { ...namedBroker(muon, options), address: TIMER_BROKER, cancel };
+    await using service = muon.createService({ ...options, name: "trials", broker });
+    await service.start();
+    const outbox = await openOutbox(muon, service, options.settings!.sql);
+    await until(() => withdrawn.length > 0, { what: "the withdrawal" });
+    assert.deepEqual(withdrawn[0], ["lapsed", "trial"]);
+    assert.equal(await outbox.cancel("lapsed", "trial"), true);
   },
 };
 

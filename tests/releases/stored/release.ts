@@ -24,6 +24,7 @@ export const RELEASES = [
   "fca51196",
   "d7ac3eb1",
   "c3e17bbc",
+  "8b1e632b",
 ] as const;
 
 /** The commit of a release. */

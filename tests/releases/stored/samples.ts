@@ -8,6 +8,7 @@ import type { MeshOptions } from "../../../mod.ts";
 import {
   BLOCKED_KEY,
   DEAD_LETTER,
+  FIRST_QUEUE_TIME,
   FOR_LATER,
   HISTORY,
   OWNED_QUEUE,
@@ -33,6 +34,7 @@ import {
   RECORDS,
   REFUSED,
   TRANSACTION_EVENTS,
+  WITHDRAWAL,
 } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import { PAUSED_QUEUE, PAUSED_WORKFLOW } from "./pause_parts.ts";
@@ -96,6 +98,7 @@ export const STORE: Sample = store([
   LOGOUT,
   FIRST_TIME_OF_JOB,
   RECORDS,
+  WITHDRAWAL,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
@@ -138,6 +141,7 @@ export const BROKER: Sample = broker([
   PAUSED_QUEUE,
   OWNED_QUEUE,
   UNATTEMPTED,
+  FIRST_QUEUE_TIME,
 ]);
 
 /** The sample of an outbox in a program's own database. */
@@ -153,6 +157,7 @@ export const OUTBOX: Sample = {
     HANDLED_BY_SERVICE,
     LANES,
     RECORDS,
+    WITHDRAWAL,
   ],
 };
 
@@ -170,7 +175,7 @@ export const SAMPLES: Readonly<Record<string, RecordedSample>> = {
   broker_redis: { ...BROKER, engine: "redis" },
   broker_postgres: { ...BROKER, engine: "postgres", since: "7c65f33" },
   // No client can restore how far a consumer has come. tests/releases/nats_long_test.ts has the other parts.
-  broker_jetstream: { ...broker([HISTORY, FOR_LATER]), engine: "nats" },
+  broker_jetstream: { ...broker([HISTORY, FIRST_QUEUE_TIME, FOR_LATER]), engine: "nats" },
   outbox_sqlite: { ...OUTBOX, engine: "sqlite" },
   outbox_postgres: { ...OUTBOX, engine: "postgres" },
   outbox_mysql: { ...OUTBOX, engine: "mariadb", since: "7c65f33" },
