@@ -25,9 +25,9 @@ test("npm packs a fresh clone, and leaves it unchanged", { skip: without("git") 
   await project.sh(`git clone -q ${await repository()} ../muon`);
   assert.equal(
     await project.sh("cd ../muon && npm pack --silent && git status --short"),
-    "muon-muon-0.3.0.tgz\n",
+    "muon-muon-0.4.0.tgz\n",
   );
-  await project.sh("pnpm add ../muon/muon-muon-0.3.0.tgz zod");
+  await project.sh("pnpm add ../muon/muon-muon-0.4.0.tgz zod");
   await project.assertGreets("bun");
 });
 
