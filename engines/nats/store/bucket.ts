@@ -11,8 +11,6 @@ import type { ServerInfo } from "@nats-io/transport-node";
 import { JETSTREAM_CODES, type JetStreamApi } from "../client/jetstream.ts";
 import type { Nats } from "../client/nats.ts";
 
-/** The description of a new stream. Without it, a process of 0.1.0 that writes first would choose format 1. */
-const FORMAT_2_DESCRIPTION = "muon's store, created for format 2";
 /**
  * The first NATS version whose replicas correctly apply only one of two conflicting conditional writes. See issue 4320
  * of nats-server.
@@ -84,7 +82,6 @@ export async function openBucket(
     checkReplicaCount(replicas);
     await api.addStream({
       name: `KV_${name}`,
-      description: FORMAT_2_DESCRIPTION,
       subjects: [`$KV.${name}.>`],
       storage: "file",
       discard: "new",

@@ -16,7 +16,7 @@ import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { looseText, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 const JOURNAL_KEY = "muon.journal";
-/** The content of the journal in format 2. A process of 0.1.0 commits in format 1 until it finds this text. */
+/** The content of the journal that marks a store of format 2. This is a stored format. */
 const FORMAT_2_NOTICE = "Update_muon_this_store_has_format_2\n";
 
 /** What a process knows about the format of a store. The backend resets this state if the store may have been replaced. */

@@ -63,7 +63,7 @@ export async function writtenSince(
 
 /**
  * Returns the origin for the next position. This is a stored format. If the saved origin names the same start of the
- * server in another time zone, it is kept as it is, because the nodes of 0.1.0 compare origins as texts.
+ * server in another time zone, it is kept as it is, because `momentOfPosition` compares origins as texts.
  */
 function originFor(since: string | undefined, { started, oid }: ServerStart): string {
   const prefix = `postgres ${STORE_FORMAT_VERSION} `;
