@@ -203,23 +203,6 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
     return await startWorkers([workerOf(age, { contents, variables, main: ADMIN_WORKER })], state);
   };
 
-  test(`${old.commit}: a Worker refuses the command of the other release, and the new command says why`, {
-    skip,
-  }, async () => {
-    for (
-      const [age, checkout, reason] of [["old", ROOT, /upgrade the Worker/], [
-        "new",
-        old.folder,
-        /0\.2\.0 or later/,
-      ]]
-    ) {
-      await using worker = await start(age, newState());
-      const { code, output } = await runStore(checkout, worker, ["backup", join(newState(), "backup.jsonl")]);
-      assert.equal(code, 1, output);
-      assert.match(output, reason);
-    }
-  });
-
   if (old.commit === "1fa12b9b") {
     test(`${old.commit}: the new Worker takes the runs of a removed workflow`, {
       skip,

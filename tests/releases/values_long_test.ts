@@ -6,20 +6,12 @@ import { test } from "node:test";
 import { addMovedModules } from "../../tools/releases.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
-import { randomValue } from "../support/random_values.ts";
 import { lastRelease } from "../support/releases.ts";
 
 const PROGRAM = "tests/fixtures/releases/values.ts";
 const SEEDS = 90;
 
 const { commit, folder, skip } = lastRelease();
-
-/** Whether a text in a value ends in the first half of a surrogate pair. */
-function endsInHalf(value, seen = new Set()) {
-  if (typeof value === "string") return /[\ud800-\udbff]$/.test(value);
-  if (typeof value !== "object" || value === null || seen.has(value)) return false;
-  return Object.values(value).some((part) => endsInHalf(part, seen.add(value)));
-}
 
 test(`services, callers and gateways of ${commit} and current ones give the same results`, {
   skip,
@@ -49,17 +41,5 @@ test(`services, callers and gateways of ${commit} and current ones give the same
   const [released, ...others] = results;
   assert.ok(released!.calls.filter((result) => result.startsWith("ok")).length > 2 * SEEDS);
   assert.ok(released!.responses.filter((result) => result.startsWith("200")).length > SEEDS);
-  // Two results have changed on purpose. CBOR now carries the key `__proto__`, which the release refuses. And a stream
-  // holds back half an emoji at the end of a field, where the release sends U+FFFD.
-  const refusesKey = released!.calls.map((result) => result.includes('"__proto__"'));
-  const streamHasHalf = (seed) => endsInHalf(randomValue(seed)) || endsInHalf(randomValue(3 * seed));
-  // Of the results for a seed, the stream's is the last.
-  const isComparable = (at, perSeed) =>
-    at % perSeed < perSeed - 1 || !streamHasHalf(Math.floor(at / perSeed));
-  const comparable = ({ calls, responses }) => ({
-    calls: calls.filter((_, at) => !refusesKey[at] && isComparable(at, 3)),
-    responses: responses.filter((_, at) => isComparable(at, 2)),
-  });
-  assert.ok(comparable(released).calls.length > 2.5 * SEEDS);
-  for (const other of others) assert.deepEqual(comparable(other), comparable(released));
+  for (const other of others) assert.deepEqual(other, released);
 });

@@ -6,6 +6,7 @@
 
 import * as z from "zod";
 import * as muon from "../../mod.ts";
+import { Method, Service } from "../../mod.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
 
 /** What `flood` sends, again and again. */
@@ -24,8 +25,8 @@ export class FeedState {
   mostHanging = 0;
 }
 
-/** Creates the service `feed` with the decorators of any release. */
-export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Service">, state: FeedState) {
+/** Creates the service `feed`. */
+export function createFeed(state: FeedState) {
   @Service("feed")
   class Feed {
     @Method({ http: "GET /feed", output: z.string() })
@@ -84,33 +85,24 @@ export async function openStreams(
 /**
  * Starts the service and a caller in this process.
  *
- * @param options `service`: further options of the service. `node` and `caller`: the release of each side.
+ * @param options `service`: further options of the service.
  */
 export async function startFeed(
   transport: muon.MeshOptions["transport"],
-  options: {
-    readonly service?: muon.ServiceOptions;
-    readonly node?: typeof muon;
-    readonly caller?: typeof muon;
-  } = {},
+  options: { readonly service?: muon.ServiceOptions } = {},
 ) {
-  const { node = muon, caller = muon } = options;
   const shared = { registry: "memory", broker: "memory", log: muon.SILENT, transport } as const;
   const state = new FeedState();
   await using stack = new AsyncDisposableStack();
   const mesh = stack.use(
-    await caller.connect({ ...shared, policy: { retries: 0, timeout: realLimit(120_000) } }),
+    await muon.connect({ ...shared, policy: { retries: 0, timeout: realLimit(120_000) } }),
   );
-  const service = stack.use(node.createService({ ...shared, stopTimeout: 1, ...options.service }));
-  await service.handle(createFeed(node, state)).start();
+  const service = stack.use(muon.createService({ ...shared, stopTimeout: 1, ...options.service }));
+  await service.handle(createFeed(state)).start();
   stack.defer(() => state.released.resolve());
-  // Different releases share no registry in memory.
-  const scheme = transport === "ws" ? "" : `${transport}://`;
-  const how = node === caller ? {} : { address: scheme + service.address };
   return Object.assign(stack.move(), {
     state,
-    /** A call by address knows only from this client's definition that a method streams. */
-    client: mesh.client(caller.definitionOf(createFeed(caller, state).constructor), how),
-    call: (method: string) => mesh.call("feed", `Feed.${method}`, undefined, how),
+    client: mesh.client(muon.definitionOf(createFeed(state).constructor)),
+    call: (method: string) => mesh.call("feed", `Feed.${method}`, undefined),
   });
 }

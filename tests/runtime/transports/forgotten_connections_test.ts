@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
-import * as muon from "../../../mod.ts";
 import { SILENCE_THRESHOLD } from "../../../runtime/transport/internal/silent_timeouts.ts";
 import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../support/fakes/breakable_link.ts";
@@ -14,7 +13,7 @@ async function behindLink(scheme: string) {
   await using stack = new AsyncDisposableStack();
   const state = new FeedState();
   const service = stack.use(createService({ ...MEMORY, grpc: true, stopTimeout: 1 }));
-  await service.handle(createFeed(muon, state)).start();
+  await service.handle(createFeed(state)).start();
   const link = await breakableLink(Number(service.address.split(":")[1]));
   stack.defer(() => link.kill());
   const mesh = stack.use(await connect({ ...MEMORY, policy: { retries: 0 } }));
