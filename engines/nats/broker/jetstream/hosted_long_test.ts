@@ -150,6 +150,8 @@ function hostedTests(start) {
     await using at = await start();
     await at.streams.add({ ...DEAD, max_msgs: 1 });
     const subscription = await at.subscribe();
+    const countNotes = async () => (await at.streams.info("muon_notes")).state.messages;
+    const earlierNotes = await countNotes();
     await at.broker.publish("t", messageOf("first"));
     await until(() => at.broker.deadLetters.total === 1);
     await at.broker.publish("t", sized("in parts", 786_100));
@@ -158,7 +160,7 @@ function hostedTests(start) {
     await until(() => subscription.warnings.length === 0);
     const letters = await Array.fromAsync(at.broker.deadLetters);
     assert.deepEqual(letters.map(({ message }) => message.id), ["first", "in parts"]);
-    assert.equal((await at.streams.info("muon_notes")).state.messages, 2);
+    assert.equal(await countNotes() - earlierNotes, 2);
   });
 
   test("a user who may neither create streams nor look at them uses the operator's", async () => {
@@ -186,6 +188,8 @@ function hostedTests(start) {
   test("an operator's settings that delete events are warnings while they last", async () => {
     await using at = await start();
     const subscription = await at.subscribe();
+    // The retention of an existing stream cannot be changed.
+    await at.streams.delete(DEAD.name);
     await at.streams.add({
       ...DEAD,
       max_age: 600 * SECOND,

@@ -394,8 +394,12 @@ function createJetStreamDriver(
           .catch(throwAsFailureOf("subscribe"));
       },
       timeOf: (topic) => firstQueueTimeOf(jetstream, topic).catch(throwAsFailureOf("subscribe")),
+      // Create the stream of redeliveries first. An account may be limited to a few streams, and a queue works without
+      // the note, but not without that stream.
       record: (topic, time) =>
-        writeNote(firstQueueSubjectOf(topic), `${time}`).catch(throwAsFailureOf("subscribe")),
+        streams.ensureInternalStream(jetstream.layout.redelivery)
+          .then(() => writeNote(firstQueueSubjectOf(topic), `${time}`))
+          .catch(throwAsFailureOf("subscribe")),
     },
 
     async [Symbol.asyncDispose]() {

@@ -6,6 +6,7 @@ import { system as machine } from "../../../../mod.ts";
 import { messageOf } from "../../../../testing/conformance/broker.ts";
 import { until } from "../../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../../tests/support/broker_pins.ts";
+import { hostedNats } from "../../test_support/hosted.ts";
 import { jetStreamHarness, openJetStream } from "../../test_support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../../tests/support/server.ts";
 import { startServer } from "../../../../tools/servers/server.ts";
@@ -83,6 +84,15 @@ test(
 );
 
 describe("jetstream broker", () => {
+  test("an account with three streams can subscribe, and stores dead letters", { skip }, async () => {
+    await using server = await hostedNats({ account: { max_streams: 3 } });
+    const nats = await connectNats({ address: server.url, clock: system.clock, log: SILENT });
+    await using broker = await createJetStreamBroker({ nats, system, log: SILENT });
+    await broker.publish("t", messageOf("1"));
+    await broker.subscribe("t", () => ({ deadLetter: "bad" }), { queue: "q" });
+    await until(() => broker.deadLetters.total === 1);
+  });
+
   /** Runs a test with a broker, and with the server's own API. */
   const run = (
     title: string,
