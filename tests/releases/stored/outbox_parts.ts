@@ -276,8 +276,11 @@ export const MISDIRECTED: Part = {
   async check(muon, options) {
     await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
     await openOutbox(muon, mesh, options.settings!.sql);
-    const { misdirected = [] } = await stateOf(muon, mesh);
-    assert.ok(misdirected.some(({ broker, events }) => broker.includes("events.invalid") && events === 1));
+    const { misdirected = [], problem } = await stateOf(muon, mesh);
+    assert.ok(
+      misdirected.some(({ broker, events }) => broker.includes("events.invalid") && events === 1),
+      problem,
+    );
   },
 };
 
