@@ -10,7 +10,6 @@ import type { MuonError } from "../../runtime/base/model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../../runtime/base/model/http_response.ts";
 import { Shape } from "../../runtime/base/schema/json_shape.ts";
 import { Metadata, type MetadataInit } from "../../runtime/base/model/metadata.ts";
-import { withKeyMarked } from "../../runtime/base/model/idempotency.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/base/http/host.ts";
@@ -239,7 +238,7 @@ export class RestServer<T extends RestTarget> {
     const requestHeader = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: withKeyMarked(metadata.with(addedMetadata)),
+      metadata: metadata.with(addedMetadata),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,

@@ -213,8 +213,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       // Derive traces from stream ids only if the peer is muon itself, because a proxy would change the stream ids.
       if (this.#http2.peerIsMuon) {
         const seed = toHex(this.context.entropy.fill(new Uint8Array(8)));
-        // A node of 0.2.0 ignores a seed without the suffix, and would log another trace than its caller.
-        this.traceSeed = indexedField(TRACE_SEED, `${seed}m`);
+        this.traceSeed = indexedField(TRACE_SEED, seed);
       }
       this.#whenReady.resolve();
     }

@@ -123,6 +123,7 @@ export class GrpcRequest implements RequestHeader {
           firstMessageTimeout = value;
           break;
         case TRACE_SEED:
+          // A caller of 0.3.0 sends the suffix `m`, which has no meaning.
           if (/^[\da-f]{16}m?$/.test(value)) this.traceSeed = value;
           break;
         case NAMESPACES_HEADER_NAME:

@@ -17,8 +17,6 @@ export const PAUSE_ACTIONS = ["pause", "unpause"] as const;
 export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
 /** The maximum number of runs that one request changes. */
 export const MAX_CHANGED_RUNS = 100;
-/** The value of {@link OperatorRequest.protocol}. */
-export const OPERATOR_PROTOCOL_VERSION = 2;
 /** Counting stops at this number of runs, so that a count stays cheap however many runs exist. */
 export const MAX_COUNTED_RUNS = 1_000;
 /** The default and the largest number of runs on a page. */
@@ -112,8 +110,6 @@ export interface OperatorRequest<A extends OperatorAction = OperatorAction> exte
   readonly runs?: readonly SelectedRun[] | undefined;
   /** With `orphans`: the workflows that at least one node serves, as `service/name`. */
   readonly served?: readonly string[] | undefined;
-  /** Has no effect. The tools of 0.2.0 send it, and a node refuses each field that it does not know. */
-  readonly protocol?: typeof OPERATOR_PROTOCOL_VERSION | undefined;
 }
 
 /** A run that was chosen for an action. */

@@ -71,10 +71,8 @@ async function* respond(
   if (Object(request).action === REREAD) {
     return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
   }
-  const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], protocol: _, ...filter } =
-    parseOperatorRequest(
-      request,
-    );
+  const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], ...filter } =
+    parseOperatorRequest(request);
   if (noEffect && action !== "resume") throw invalidRequestError("Only resume takes noEffect");
   if (force && action !== "delete") throw invalidRequestError("Only delete takes force");
   if (filter.latest && action !== "list") throw invalidRequestError("Only list takes latest");

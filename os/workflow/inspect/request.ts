@@ -26,7 +26,6 @@ import { RUN_ID } from "../internal/schemas.ts";
 import {
   BULK_ACTIONS,
   MAX_CHANGED_RUNS,
-  OPERATOR_PROTOCOL_VERSION,
   type OperatorRequest,
   PAGE_SIZE,
   PAUSE_ACTIONS,
@@ -82,7 +81,6 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
   for: optional(oneOf(BULK_ACTIONS)),
   runs: optional(listOf(SELECTED_RUN, MAX_CHANGED_RUNS)),
   served: optional(listOf(TEXT, 100_000)),
-  protocol: optional(integer(OPERATOR_PROTOCOL_VERSION, OPERATOR_PROTOCOL_VERSION)),
 });
 
 /**

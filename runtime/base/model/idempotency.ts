@@ -39,8 +39,6 @@ export function isIdempotencyKey(key: unknown): key is string {
 
 /** The first digits of each key that muon's client generates. They spell "muon", and the key remains a UUID. */
 const GENERATED_KEY_PREFIX = "6d756f6e";
-/** The metadata key without which a node of 0.2.0 takes a UUID for a generated key. Later nodes do not read it. */
-const KEY_IS_CHOSEN = "muon-key-chosen";
 const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
 /** Turns a UUID into the key of a call whose caller has chosen none. Such a key only identifies the client's retries. */
@@ -52,13 +50,6 @@ export function generatedKeyOf(uuid: string): string {
 export function hasChosenKey(metadata: Metadata): boolean {
   const key = metadata.get(IDEMPOTENCY_KEY);
   return !!key && !(RANDOM_UUID.test(key) && key.startsWith(GENERATED_KEY_PREFIX));
-}
-
-/** Adds {@link KEY_IS_CHOSEN} to the metadata of a call that enters the mesh, if its key needs that. */
-export function withKeyMarked(metadata: Metadata): Metadata {
-  const key = metadata.get(IDEMPOTENCY_KEY);
-  const needsMark = key !== undefined && RANDOM_UUID.test(key) && !key.startsWith(GENERATED_KEY_PREFIX);
-  return needsMark ? metadata.with({ [KEY_IS_CHOSEN]: "true" }) : metadata;
 }
 
 /** The metadata key with the time for which a caller may repeat its call, in ms. The server stores the key that long. */

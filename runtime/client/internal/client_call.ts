@@ -25,12 +25,7 @@ import { Values } from "../../base/model/context.ts";
 import type { Kind } from "../../base/model/definition.ts";
 import { isEndlessStreamStop, leftEndless } from "../../base/model/endless.ts";
 import { errorReason, MuonError, type Where } from "../../base/model/errors.ts";
-import {
-  generatedKeyOf,
-  hasChosenKey,
-  IDEMPOTENCY_KEY,
-  withKeyMarked,
-} from "../../base/model/idempotency.ts";
+import { generatedKeyOf, hasChosenKey, IDEMPOTENCY_KEY } from "../../base/model/idempotency.ts";
 import type { Invocation } from "../../base/model/interceptor.ts";
 import { Metadata } from "../../base/model/metadata.ts";
 import type { Node } from "../../base/model/record/record.ts";
@@ -503,9 +498,8 @@ export class ClientCall implements Invocation, CallHandle, EndableCall, Attempte
     this.metadata = this.metadata.with({ [IDEMPOTENCY_KEY]: key });
   }
 
-  /** Tells the server that the caller has chosen the idempotency key, and how long it may repeat the call. */
+  /** Tells the server how long the caller may repeat a call whose idempotency key it has chosen. */
   #describeKey(): void {
-    this.metadata = withKeyMarked(this.metadata);
     const repeater = this.#plan.parent?.repeater;
     if (repeater !== undefined && hasChosenKey(this.metadata)) {
       this.metadata = this.metadata.with(repeater.metadataForKey());
