@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { seeded } from "../../runtime/base/system/random.ts";
 import { VirtualFiles } from "../../testing.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { kv, lock, osCredentials, type Rule, table } from "../mod.ts";
 import { authDefinition, OS_PARTS, serveOs } from "../services.ts";
-import { parseStoredRule, storedRule } from "./internal/rule_store.ts";
-import { decide, parseRule } from "./rules.ts";
+import { parseStoredRule } from "./internal/rule_store.ts";
 
 async function start(world: AuthWorld, rules: Partial<Rule>[]) {
   const os = await world.serve((service) => serveOs(service));
@@ -123,25 +121,10 @@ test("a program with --kv muon: uses its own bucket, table and lock, and no othe
   }
 });
 
-test("a release that ignores resources grants nothing by such a rule, and denies no less", () => {
-  const random = seeded(1);
-  const pick = <T>(items: T[]) => items[Math.floor(random.next() * items.length)];
-  for (let round = 0; round < 200; round++) {
-    const rule = parseRule({
-      id: "a",
-      scope: "",
-      service: pick(["muon.kv", "muon.*", "muon.k*"]),
-      endpoint: "*",
-      resource: Array.from({ length: pick([1, 5, 200]) }, () => pick([..."a/#.2Aé"])).join("") +
-        pick(["", "*"]),
-      access: pick(["granted", "denied"]),
-      priority: 0,
-    });
-    const stored = JSON.parse(JSON.stringify(storedRule(rule)));
+test("a stored rule may have its resource in a field, or inside the name of its service", () => {
+  const common = { id: "a", scope: "", endpoint: "*", access: "granted", priority: 0 };
+  const rule = { ...common, service: "muon.k*", resource: "a#b/*" };
+  for (const stored of [rule, { ...common, service: "muon.k%2A#a#b/%2A" }]) {
     assert.deepEqual(parseStoredRule(stored), rule);
-    if (rule.access === "granted") assert.doesNotMatch(stored.service, /\*/);
-    const asRead = parseRule({ ...stored, resource: undefined });
-    const decision = decide([asRead], undefined, { service: "muon.kv", endpoint: "KV.Get" });
-    assert.equal(decision?.access, rule.access === "denied" ? "denied" : undefined);
   }
 });

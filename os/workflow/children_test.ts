@@ -6,7 +6,6 @@ import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { joinResponseMessages } from "./inspect/messages.ts";
-import { decode } from "./replay/journal_entries.ts";
 import { RUN_ID } from "./internal/schemas.ts";
 import { encodeRunRecord } from "./store/run_record.ts";
 
@@ -57,16 +56,6 @@ describe("a parent", () => {
     ], child]);
     for (const _ of range(2)) await client.pack(child.id).send("go");
     assert.deepEqual(await world.until(run().result()), [2, "t"]);
-  });
-
-  test("and its child have stored versions with the offset of format 3", async () => {
-    await using world = new WorkflowWorld();
-    const { run } = await family(world, callsPack(), sleepsADay, { pack: { version: 3 } });
-    await run().start();
-    await world.clock.advance(0);
-    const stored = (area) => world.memory.list(`muon.flow/${area}/`).map(({ value }) => decode(value));
-    const versions = [2e15 + 1, 2e15 + 3];
-    assert.deepEqual([stored("run").map(({ version }) => version), stored("due")], [versions, versions]);
   });
 
   test("starts each child once, and misses no end, whichever commit loses its response", async () => {

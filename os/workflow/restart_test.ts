@@ -6,7 +6,6 @@ import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { joinResponseMessages } from "./inspect/messages.ts";
-import { decode } from "./replay/journal_entries.ts";
 import { journalIndexOfKey, WorkflowKeys } from "./store/keys.ts";
 
 const signals = { add: z.number() };
@@ -139,18 +138,6 @@ describe("a run that restarts", () => {
     await fresh.stop();
     const { run } = await world.node(method);
     assert.deepEqual([(await world.status(run(), 3 * DAY)).version, versions], [2, [1, 2]]);
-  });
-
-  test("keeps the offset of format 3 in its stored version", async () => {
-    await using world = new WorkflowWorld();
-    const { run } = await world.node(async (_, flow) => flow.restart(await flow.sleep("pause", DAY)));
-    await run().start();
-    const stored = () =>
-      ["run", "due"].map((area) => decode(world.memory.list(`muon.flow/${area}/`)[0].value)).map((value) =>
-        value.version ?? value
-      );
-    assert.deepEqual([await world.state(run()), stored()], ["waiting", [2e15 + 1, 2e15 + 1]]);
-    assert.deepEqual([(await world.status(run(), DAY)).version, stored()], [1, [2e15 + 1, 2e15 + 1]]);
   });
 
   test("keeps its place under a limit, and undoes only the steps since the restart", async () => {

@@ -215,22 +215,6 @@ test("a repeated request for selected runs renews no key twice", async () => {
   }
 });
 
-test("a run with new keys has a further offset in its stored version, until it restarts", async () => {
-  await using world = await bank(async (flow) => {
-    await charge(flow);
-    await flow.sleep("month", 30 * DAY);
-    return flow.restart();
-  }, { failing: ["charge"] });
-  const stored = () =>
-    ["run/shop/order/1", "due/"].map((key) => decode(world.memory.list(`muon.flow/${key}`)[0].value));
-  await world.clock.advance(HOUR);
-  await world.declareNoEffect();
-  for (const version of [6e15 + 1, 2e15 + 1]) {
-    await world.clock.advance(20 * DAY);
-    assert.deepEqual([stored()[0].version, stored()[1]], [version, version]);
-  }
-});
-
 test("an undo outlasts an outage, with one attempt each hour and the same key", async () => {
   for (const options of [{}, { retry: { attempts: 1 } }]) {
     const keys = [];

@@ -13,18 +13,7 @@ import { AUTH_BUCKET, authChanged, RULES_PREFIX } from "../layout.ts";
 import { parseRule, type Rule } from "../rules.ts";
 
 /**
- * Returns a rule in its stored format. A granting rule stores its resource inside the service name, as in
- * `muon.kv#orders`. Releases that do not know `resource` would ignore that field and grant the whole service, whereas
- * this name matches nothing there.
- */
-export function storedRule(rule: Rule): Rule {
-  const { resource, ...rest } = rule;
-  if (resource === undefined || rule.access === "denied") return rule;
-  return { ...rest, service: `${rule.service}#${resource}`.replaceAll("*", "%2A") };
-}
-
-/**
- * Reverses {@link storedRule}.
+ * Reads a rule from the store.
  *
  * @throws {MuonError} `invalid_argument`, with the field that is wrong.
  */
@@ -32,6 +21,7 @@ export function parseStoredRule(value: unknown): Rule {
   return parseRule(fromStoredFormat(Object(value)));
 }
 
+/** Up to 0.3.0, a granting rule was stored with its resource inside the service name, as in `muon.kv#orders`. */
 function fromStoredFormat(stored: Rule): Rule {
   const [, service, resource] = /^(muon\.[^#]*)#(.+)$/.exec(String(stored.service).replaceAll("%2A", "*")) ??
     [];
@@ -79,10 +69,9 @@ export class RuleStore {
       );
       const oldRule = entry && fromStoredFormat(Object(entry.value));
       const newRule = await edit(oldRule);
-      const ruleToStore = newRule && storedRule(newRule);
-      if (JSON.stringify(ruleToStore) === JSON.stringify(entry?.value)) return newRule;
+      if (JSON.stringify(newRule) === JSON.stringify(oldRule)) return newRule;
       const revision = entry === undefined ? 0 : entry.revision;
-      const step = this.#rules.step(id, ruleToStore ?? null, revision === undefined ? {} : { revision });
+      const step = this.#rules.step(id, newRule ?? null, revision === undefined ? {} : { revision });
       const action = oldRule === undefined
         ? "rule.created"
         : newRule === undefined

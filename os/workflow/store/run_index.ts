@@ -1,10 +1,9 @@
 /**
  * Maintains the run index, which finds runs by their state and their start time. This is a stored format.
  *
- * The commits of a run do not write the index, because nodes of 0.2.0 would not write it either. Instead, a node
- * queries the store for the run records that were written since a stored position, and indexes them. So the index is
- * exact, whichever release wrote the records. If the store cannot list those writes, all run records are compared with
- * the index, and lists scan the records until that is done.
+ * The commits of a run do not write the index, which keeps each commit small. Instead, a node queries the store for the
+ * run records that were written since a stored position, and indexes them. If the store cannot list those writes, all
+ * run records are compared with the index, and lists scan the records until that is done.
  *
  * @module
  */

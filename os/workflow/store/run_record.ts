@@ -172,13 +172,9 @@ export interface StoredRunRecord {
   readonly revision: number;
 }
 
-/**
- * The offset that is added to a run's stored version for each format. Run records and index values contain it.
- */
+/** The offset that releases up to 0.3.0 have added to a run's version for each format, in run records and index values. */
 const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
-/**
- * A further offset for the stored version of a run whose steps have new keys.
- */
+/** A further offset that they have added if the run's steps have new keys. */
 const NEW_KEYS_OFFSET = 4e15;
 /** After this many takeovers, the run is suspected of crashing its nodes. A node executes only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
@@ -196,7 +192,7 @@ const ENDED_TAG = Uint8Array.of(0xd9, 0xd9, 0xf7);
 /** Encodes a run record for the store. */
 export function encodeRunRecord(runRecord: RunRecord): Uint8Array {
   const fields = Object.entries(runRecord).filter(([, value]) => value !== undefined);
-  return encode({ ...Object.fromEntries(fields), version: storedVersion(runRecord) });
+  return encode(Object.fromEntries(fields));
 }
 
 /** Reads what {@link encodeRunRecord} has written. */
@@ -209,7 +205,7 @@ export function decodeRunRecord(value: Uint8Array): RunRecord {
 
 /** Returns the value that is stored under a run's keys in the indexes of due, blocked and failed runs. */
 export function runIndexValueOf(runRecord: RunRecord): Uint8Array {
-  const version = encode(storedVersion(runRecord));
+  const version = encode(runRecord.version);
   return runRecord.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
 }
 
@@ -229,18 +225,13 @@ export function versionOfIndexValue(value: Uint8Array): number {
 }
 
 /**
- * Splits a stored version into the real version and the format. The format is taken from the version, because 793fbd99
- * may have written another value into the field `format`.
+ * Splits a stored version into the real version and the format. If the version has an offset, that decides the format,
+ * because 793fbd99 may have written another value into the field `format`.
  */
 function splitVersion(versionWithOffsets: number): Pick<RunRecord, "version" | "format"> {
   const version = versionWithOffsets % NEW_KEYS_OFFSET;
   const format = ([3, 2] as const).find((format) => version > VERSION_OFFSETS[format]);
   return format === undefined ? { version } : { version: version - VERSION_OFFSETS[format], format };
-}
-
-function storedVersion({ version, format, newKeys }: RunRecord): number {
-  return version + (format === undefined ? 0 : VERSION_OFFSETS[format]) +
-    (newKeys === undefined ? 0 : NEW_KEYS_OFFSET);
 }
 
 /** Whether a run has not begun since its start or its retry. Under a limit, only its limiter may make such a run due. */

@@ -170,9 +170,7 @@ export class RunStore {
   ): KvStep[] {
     const oldIndexKeys = this.#indexKeys(from.id, from.head);
     const newIndexKeys = this.#indexKeys(from.id, runRecord);
-    const hasSameValue = runRecord?.version === from.head?.version &&
-      runRecord?.format === from.head?.format &&
-      runRecord?.newKeys === from.head?.newKeys && runRecord?.ended === from.head?.ended;
+    const hasSameValue = runRecord?.version === from.head?.version && runRecord?.ended === from.head?.ended;
     const keysToWrite = hasSameValue
       ? newIndexKeys.filter((key) => !oldIndexKeys.includes(key))
       : newIndexKeys;
