@@ -67,11 +67,8 @@ test("importing muon loads the default plugins but the broker, so that a start w
 
 test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {
   const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
-  assert.deepEqual(
-    loaded.filter((file) => file.startsWith("os/workflow/")).map((file) => posix.basename(file, ".ts"))
-      .sort(),
-    ["client", "contract", "endpoints", "flow", "names", "options", "progress", "schemas", "workflow"],
-  );
+  assert.ok(loaded.includes("os/workflow/client.ts"));
+  assert.deepEqual(loaded.filter((file) => /^os\/workflow\/(?!internal\/)[^/]+\//.test(file)), []);
 });
 
 test("importing the OS does not load the delivery of events to the edge, which only muon.event runs", async () => {

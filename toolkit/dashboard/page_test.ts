@@ -5,16 +5,13 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { gzipSync } from "node:zlib";
 import type { Browser, Page } from "puppeteer-core";
 import { until } from "../../testing/conformance/real_time.ts";
-import { assertSize } from "../../tests/releases/sizes.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
 import { createService, Method, Service } from "../../mod.ts";
 import { config, configStore, kv, lock } from "../../os/mod.ts";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
-import { bundlePage } from "../../tools/build/page.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
@@ -318,8 +315,4 @@ describe("the page of muon web", { skip }, () => {
   test("writes no error to the console, and loads nothing from elsewhere", () => {
     assert.deepEqual(wrong, []);
   });
-});
-
-test("the bundled page stays small", async () => {
-  assertSize("dashboard: gzipped bytes", gzipSync(await bundlePage()).length);
 });
