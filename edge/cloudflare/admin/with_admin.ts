@@ -91,7 +91,7 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
  */
 function permissionDeniedResponse(): Response {
   const message = "The Worker and its caller need the same MUON_ADMIN_SECRET, of at least 16 characters, " +
-    "clocks that differ by less than 5 minutes, and muon 0.2.0 or later";
+    "and clocks that differ by less than 5 minutes";
   return Response.json({ code: "permission_denied", message }, {
     status: 403,
     headers: { [ADMIN_RESPONSE]: "1" },

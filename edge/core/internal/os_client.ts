@@ -146,7 +146,7 @@ export class EdgeOsClient {
 
   /**
    * Returns the broker of `muon.event`, or an error that says why the edge cannot use it: the service is not running,
-   * is too old, or rejects the credentials.
+   * or rejects the credentials.
    *
    * @throws {MuonError} If `muon.event` does not respond, and no usable broker is cached.
    */
@@ -163,9 +163,6 @@ export class EdgeOsClient {
     };
     const foundBroker = await queryBroker().catch((thrown) => {
       const { status, detail } = MuonError.from(thrown);
-      if (status === "not_found" || status === "unimplemented") {
-        return unusableBrokerError("is too old: upgrade muon os");
-      }
       if (status === "permission_denied" || status === "unauthenticated") {
         return unusableBrokerError(`refuses the edge: ${detail}`);
       }

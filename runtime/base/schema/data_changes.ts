@@ -41,7 +41,7 @@ export interface DescribedData {
     readonly queue?: string | undefined;
     readonly event: JsonSchemaObject;
   }[];
-  /** The buckets and tables of the service. @default {they are unknown} */
+  /** The buckets and tables of the service. @default {none} */
   readonly buckets?: readonly BucketDescription[] | undefined;
   /** The workflows of the service. @default {none} */
   readonly workflows?: readonly WorkflowDescription[] | undefined;
@@ -90,17 +90,7 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
       after: now.subscriptions.filter(({ topic }) => topic === name),
     }, changes);
   }
-  if (old.buckets !== undefined && now.buckets !== undefined) {
-    compareBuckets(old.buckets, now.buckets, changes);
-  } else {
-    const side = old.buckets === undefined ? "old" : "new";
-    const subjectPhrases = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
-    for (const subject of subjectPhrases ?? ["buckets and tables are"]) {
-      changes.warnings.push(
-        `${subject} not compared: the muon of the ${side} version does not describe stored values`,
-      );
-    }
-  }
+  compareBuckets(old.buckets ?? [], now.buckets ?? [], changes);
   for (const oldWorkflow of old.workflows ?? []) {
     compareWorkflow(oldWorkflow, now.workflows?.find(({ name }) => name === oldWorkflow.name), changes);
   }

@@ -35,7 +35,6 @@ const queued = subscribing(["a", Old]);
 const twoHandlers = subscribing(["a", Old], ["a", Stricter]);
 const stored = storing(["a", Old]);
 const twoSchemas = storing(["a", Old], ["a", z.number()]);
-const earlierRelease: DescribedData = { subscriptions: [] };
 const field = (v: z.ZodType): DescribedData => storing(["a", z.object({ v })]);
 const unusual = field(z.looseObject({ a: z.unknown(), b: z.coerce.date(), c: z.string().pipe(z.email()) }));
 const DOUBT = /^bucket a: value.v is not fully compared/;
@@ -127,9 +126,6 @@ const CASES: readonly [change: string, old: DescribedData, now: DescribedData, f
   ["a bucket that becomes a table", stored, storing(["a", Old, "table"]), /^bucket a is a table now/],
   ["a value that had no JSON Schema", storing(["a"]), stored, /^bucket a is not compared/],
   ["a value that has no JSON Schema now", stored, storing(["a"]), /^bucket a is not compared/],
-  ["an upgrade of muon", earlierRelease, stored, /^bucket a is not compared: .* old version/],
-  ["a downgrade of muon", stored, earlierRelease, /^bucket a is not compared: .* new version/],
-  ["two versions on an earlier muon", earlierRelease, earlierRelease, /^buckets and tables are not compared/],
 ];
 
 for (const [change, old, now, finding] of CASES) {

@@ -62,7 +62,7 @@ export default defineCommand({
       } else if (resultOrError.status !== "unimplemented") refusalError ??= resultOrError;
     }
     throw refusalError ?? new CommandError(`No node of ${serviceName} can run a job on demand`, {
-      next: "upgrade its muon; on the edge, only the platform starts jobs",
+      next: "on the edge, only the platform starts jobs",
       status: "unimplemented",
     });
   },

@@ -1,7 +1,7 @@
 /**
  * The input and output types of the methods of `muon.db`, `muon.kv` and `muon.sync`, for display. These services check
- * their inputs without schemas, because schemas would appear in their registry records, by which the clients of earlier
- * releases choose nodes.
+ * their inputs without schemas, because schemas would appear in their registry records, by which clients choose
+ * nodes.
  *
  * @module
  */
