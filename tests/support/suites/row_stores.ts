@@ -220,13 +220,20 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
         await using direct = await meshOn(url);
         await using mesh = await meshOn(url.replace(address, link.address));
         const [rows, truth] = [mesh.use(sales), direct.use(sales)];
+        const db = await dbOf(mesh);
+        const commit = db.commit.bind(db);
         for (const change of ["create", "replace", "delete"]) {
-          // The statements are prepared now, so that the next response is that of the write.
+          // The statements are prepared now, so that the first response in a commit is that of the write.
           await recovered(async () => {
             await rows.delete("warm", { revision: (await rows.set("warm", { cents: 0 })).revision });
           });
           const revision = (await truth.entry("1"))?.revision ?? 0;
-          loses = true;
+          // The loss begins with the commit, because a `set` with a revision first reads its entry.
+          db.commit = (steps, options) => {
+            db.commit = commit;
+            loses = true;
+            return commit(steps, options);
+          };
           await assert.rejects(
             change === "delete" ? rows.delete("1", { revision }) : rows.set("1", { cents: 1 }, { revision }),
             { status: "unavailable", message: /unknown whether the write has happened/ },
