@@ -85,8 +85,8 @@ export function runCommand(runtime: Runtime, script: string, args: readonly stri
 }
 
 /**
- * Returns the command that runs test files and writes a JUnit report. Errors that Deno would ignore go to a second
- * file, named like the report with `.uncaught` appended (tools/test/uncaught.ts).
+ * Returns the command that runs test files and writes a JUnit report. Errors that Deno would ignore go to the file
+ * that the variable `MUON_TEST_UNCAUGHT` names (tools/test/uncaught.ts).
  *
  * @param scripts The files' paths, absolute or from the project's root. Only Bun takes more than one.
  * @param options `report`: absolute path of the report. `timeout`: maximum duration of a test in ms, for runtimes with
@@ -124,7 +124,7 @@ export function testCommand(
           ...bail ? ["--fail-fast"] : [],
           path,
         ],
-        env: { MUON_TEST_UNCAUGHT: `${report}.uncaught` },
+        env: {},
       };
     case "bun": {
       const reporter = ["--reporter=junit", `--reporter-outfile=${report}`];
@@ -171,12 +171,17 @@ function denoConfigFor(path: string): string[] {
 /** tsx, which users have, or in a run of the tests a quicker loader for the project's own files. */
 function loaderFor(path: string, shared = process.env.MUON_TEST_SHARED): string[] {
   if (
-    shared !== undefined && path.startsWith(ROOT + sep) && configFor(path) === join(ROOT, "tsconfig.json")
+    shared !== undefined && path.startsWith(ROOT + sep) && hasRootConfig(path)
   ) {
     const query = new URLSearchParams({ cache: join(shared, ".node") });
     return ["--import", `${pathToFileURL(join(ROOT, "tools", "node_loader.js"))}?${query}`];
   }
   return ["--import", pathToFileURL(join(ROOT, "node_modules", "tsx", "dist", "loader.mjs")).href];
+}
+
+/** Whether the root's `tsconfig.json` applies to a file. Deno and Node use one configuration for a whole process. */
+export function hasRootConfig(path: string): boolean {
+  return configFor(path) === join(ROOT, "tsconfig.json");
 }
 
 function configFor(path: string): string {

@@ -44,10 +44,12 @@ export interface Outcome extends Report {
 
 /** What a file needs of its environment. */
 export interface Surroundings {
-  /** The variables that give the file a state directory and a file of notes. */
+  /** The variables that give the file a state directory and files for notes. */
   readonly env: Readonly<Record<string, string>>;
   /** Reads which programs the file has missed. */
   missing(): Promise<ProgramName[]>;
+  /** Reads the errors that uncaught.ts has noted. */
+  uncaught(): Promise<string>;
 }
 
 /** Runs a file. */
@@ -56,7 +58,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
   const report = join(shared, `${randomUUID()}.xml`);
   // The runtime's own timeout is longer, so that this tool ends a hanging test.
   const command = testCommand(runtime, [join(root, file)], { report, timeout: timeout * 2, shared, bail });
-  const { env, missing } = await surroundingsOf(options);
+  const { env, missing, uncaught } = await surroundingsOf(options);
   const { problem, late, output, stdout, seconds, cpu } = await runProcess(
     { ...command, env: { ...command.env, ...env, ...options.env } },
     options,
@@ -64,11 +66,10 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
 
   const results = readReport(await textOf(report), stdout);
   const failed = [...results.failed];
-  const uncaught = (await textOf(`${report}.uncaught`)).trim();
-  if (uncaught !== "") failed.push(`an error that nobody caught: ${uncaught}`);
   if (late) failed.push(`it ${problem}. Its last line: ${output.trim().split("\n").at(-1)!.trim()}`);
   else if (problem !== undefined && results.failed.length === 0) failed.push(`it ${problem}`);
-  return withTests({ ...results, file, runtime, failed, missing: await missing(), output, seconds, cpu });
+  const outcome = { ...results, file, runtime, failed, missing: await missing(), output, seconds, cpu };
+  return withTests(withUncaught(outcome, await uncaught()));
 }
 
 /** Prepares the run of one file. */
@@ -81,9 +82,20 @@ export async function surroundingsOf({ runtime, shared }: RunOptions): Promise<S
       MUON_TEST_RUNTIME: runtime,
       MUON_TEST_SHARED: shared,
       MUON_TEST_MISSING: notes,
+      MUON_TEST_UNCAUGHT: `${home}.uncaught`,
     },
     missing: async () => ((await textOf(notes)).match(/.+/g) ?? []) as ProgramName[],
+    uncaught: () => textOf(`${home}.uncaught`),
   };
+}
+
+/** Adds the errors that nobody has caught to an outcome. They count only if it has no failure, which they may have caused. */
+export function withUncaught(outcome: Outcome, errors: string): Outcome {
+  if (errors === "") return outcome;
+  const failed = outcome.failed.length > 0
+    ? outcome.failed
+    : [`an error that nobody caught: ${errors.trim()}`];
+  return { ...outcome, failed, output: `${outcome.output}\n${errors}` };
 }
 
 /** Returns the outcome, as a failure if the file had no test. */

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { join } from "node:path";
+import { hasRootConfig, RUNTIMES } from "../runtimes.ts";
 import type { Run } from "./plan.ts";
 
 /** The runs of one process. */
@@ -15,15 +17,21 @@ export const SHARING = 48;
 /**
  * Returns the processes for these runs, the probably longest first. Neighbours in the list share a process if they can.
  *
- * @param options `isolate`: each run gets its own process.
+ * @param options `isolate`: each run gets its own process. `root`: the folder that the paths start from.
  */
-export function jobsOf(runs: readonly Run[], { isolate }: { readonly isolate: boolean }): Job[] {
-  const sharing = isolate ? [] : runs.filter(canShare);
-  const groups = Map.groupBy(sharing, (_, index) => Math.floor(index / SHARING));
+export function jobsOf(
+  runs: readonly Run[],
+  { isolate, root }: { readonly isolate: boolean; readonly root: string },
+): Job[] {
+  const sharing = isolate ? [] : runs.filter((run) => canShare(run, root));
+  const groups = RUNTIMES.flatMap((runtime) => {
+    const own = sharing.filter((run) => run.runtime === runtime);
+    return [...Map.groupBy(own, (_, index) => Math.floor(index / SHARING)).values()];
+  });
   const others = runs.filter((run) => !sharing.includes(run));
   return [
     ...others.filter(({ hidden }) => !hidden).map((run): Job => [run]),
-    ...groups.values().map(([first, ...rest]): Job => [first!, ...rest]),
+    ...groups.map(([first, ...rest]): Job => [first!, ...rest]),
     ...others.filter(({ hidden }) => hidden).map((run): Job => [run]),
   ];
 }
@@ -53,6 +61,7 @@ export async function doJobs(
   for (const job of jobs.filter(isAlone)) await run(job);
 }
 
-function canShare({ file: { marks }, runtime, hidden }: Run): boolean {
-  return runtime === "bun" && hidden && !marks.has("own process") && !marks.has("alone");
+function canShare({ file: { path, marks }, runtime, hidden }: Run, root: string): boolean {
+  if (!hidden || marks.has("own process") || marks.has("alone")) return false;
+  return runtime === "bun" || hasRootConfig(join(root, path));
 }

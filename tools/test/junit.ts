@@ -11,6 +11,7 @@
  */
 
 import { NOT_APPLICABLE } from "../../testing/conformance/not_applicable.ts";
+import type { Runtime } from "../runtimes.ts";
 
 /** The results of a test file. */
 export interface Report {
@@ -39,20 +40,16 @@ const CASE = /<testcase((?:\s+[\w-]+="[^"]*")*)\s*(?:\/>|>([^]*?)<\/testcase>)/g
  *
  * @param xml What a runtime wrote.
  * @param printed What the tests printed to the standard output.
- * @param file Reads only the tests of the file with this name, from Bun's report of several files.
  *
  * @example
  * ```ts
  * readReport(`<testsuites><testcase name="adds"/></testsuites>`).passed; // 1
  * ```
  */
-export function readReport(xml: string, printed = "", file?: string): Report {
-  const found = [...xml.matchAll(CASE)].filter(([, attributes = ""]) =>
-    file === undefined || /\sfile="([^"]*)"/.exec(attributes)?.[1]?.endsWith(file)
-  );
-  const cases = found.map(([, attributes = "", body = ""]): Case => ({
+export function readReport(xml: string, printed = ""): Report {
+  const cases = [...xml.matchAll(CASE)].map(([, attributes = "", body = ""]): Case => ({
     name: unescape(/\sname="([^"]*)"/.exec(attributes)?.[1] ?? "(a test without a name)"),
-    outcome: /<(failure|error)\b/.test(body) ? "failed" : /<skipped\b/.test(body) ? "skipped" : "passed",
+    outcome: hasFailed(body) ? "failed" : /<skipped\b/.test(body) ? "skipped" : "passed",
     message: unescape(/<skipped\b[^>]*?\smessage="([^"]*)"/.exec(body)?.[1] ?? ""),
   }));
   const leaves = cases.filter((one) => {
@@ -72,6 +69,40 @@ export function readReport(xml: string, printed = "", file?: string): Report {
     else notApplicable.push(explained);
   }
   return { passed: named("passed").length, failed: named("failed"), skipped, notApplicable };
+}
+
+/**
+ * Returns the tests of one file, from the report of a process that several files have shared.
+ *
+ * @param name The name of the file's script on Bun, and of its suite on Deno and Node.
+ */
+export function partOf(xml: string, runtime: Runtime, name: string): string {
+  // Node indents what a suite contains, and reports a suite without tests as a test.
+  if (runtime === "node") {
+    return xml.split(`\n\t<testsuite name="${name}"`)[1]?.split("\n\t</testsuite>")[0] ?? "";
+  }
+  const cases = [...xml.matchAll(CASE)].map(([whole]) => whole);
+  if (runtime === "bun") {
+    return cases.filter((one) => /\sfile="([^"]*)"/.exec(one)?.[1]?.endsWith(name)).join("");
+  }
+  const [inner, outer] = [`<testcase name="${name} &gt; `, `<testcase name="${name}`];
+  const tests = cases.filter((one) => one.startsWith(inner));
+  // On Deno, the suite and the two tests around it (together.ts) count only as the file's sole failure.
+  const around = tests.some(hasFailed) ? [] : cases.filter((one) => one.startsWith(outer) && hasFailed(one));
+  return [
+    ...tests.map((one) => one.replace(inner, '<testcase name="')),
+    ...around.map((one) => one.replace(outer, '<testcase name="it failed outside of its tests')),
+  ].join("");
+}
+
+/** Returns the errors of the failed tests, as Deno and Node report them. */
+export function errorsIn(xml: string): string {
+  return xml.matchAll(/<failure(?:\s+[\w-]+="[^"]*")*>([^]*?)<\/failure>/g)
+    .reduce((all, [, error = ""]) => `${all}\n${unescape(error).trim()}\n`, "");
+}
+
+function hasFailed(testCase: string): boolean {
+  return /<(failure|error)\b/.test(testCase);
 }
 
 /**

@@ -49,6 +49,19 @@ test("finds nothing of other files", () => {
 });
 `;
 
+/** A file that awaits while it loads, and notes its hooks and tests in the file `order` of its folder. */
+const HOOKS = `import { appendFileSync } from "node:fs";
+import { after, before, beforeEach, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+const note = (text) => () => appendFileSync(new URL("order", import.meta.url), text + " ");
+note("load")();
+await setTimeout(10);
+before(note("before"));
+beforeEach(note("each"));
+after(note("after"));
+describe("group", () => { test("one", note("test")); });
+`;
+
 /** A test that uses so many ms of CPU time, and then sleeps. */
 const costing = (cpu: number, sleep: number) =>
   `import process from "node:process";
@@ -126,6 +139,19 @@ describe("all", { skip: without("git") }, () => { test("uses git", () => void ex
 test("ends the process", () => process.exit(0));
 `,
   "exits/c_test.ts": GOOD,
+  "strays/a_hook_test.ts": `import { after, test } from "node:test";
+test("passes", () => {});
+after(() => { throw new Error("thrown by a hook"); });
+`,
+  "strays/b_rejects_test.ts": `import { test } from "node:test";
+test("passes", () => void Promise.reject(new Error("rejected at the end")));
+`,
+  "strays/c_late_test.ts": `import { test } from "node:test";
+test("passes", () => void setTimeout(() => { throw new Error("thrown after the tests"); }, 200));
+`,
+  "strays/d_innocent_test.ts": costing(0, 400),
+  "hooks/a_test.ts": HOOKS,
+  "hooks/b_test.ts": HOOKS,
   "costs/busy_test.ts": costing(1_000, 0),
   "costs/idle_test.ts": costing(0, 1_000),
   "hangs/hang_test.ts": `import { test } from "node:test";
@@ -227,22 +253,42 @@ describe("the test runner", () => {
     assert.equal(code, 1);
   });
 
-  test("files share a process on Bun, but neither variables nor stored data", async () => {
-    const processesWith = async (...flags) => {
-      assert.equal((await run("--runtime=bun", ...flags, "neighbours/")).last, "3 passed, 0 failed");
-      const pids = await readFile(join(root, "neighbours/pids"), "utf8");
-      await rm(join(root, "neighbours/pids"));
-      return new Set(pids.trim().split("\n")).size;
-    };
-    assert.equal(await processesWith(), 2);
-    assert.equal(await processesWith("--isolate"), 3);
-  });
+  for (const runtime of RUNTIMES) {
+    test(`files share a process on ${runtime}, but neither variables nor stored data`, async () => {
+      const processesWith = async (...flags) => {
+        assert.equal((await run(`--runtime=${runtime}`, ...flags, "neighbours/")).last, "3 passed, 0 failed");
+        const pids = await readFile(join(root, "neighbours/pids"), "utf8");
+        await rm(join(root, "neighbours/pids"));
+        return new Set(pids.trim().split("\n")).size;
+      };
+      assert.equal(await processesWith(), 2);
+      assert.equal(await processesWith("--isolate"), 3);
+    });
 
-  test("names the file that ends a shared process, also with the code 0", async () => {
-    const { code, stdout } = await run("--runtime=bun", "exits/");
-    assert.match(stdout, /bun: exits\/b_test\.ts\nFAILED {2}its process, which 3 files share, ended early/);
-    assert.equal(code, 1);
-  });
+    test(`names the file that ends a shared process on ${runtime}, also with the code 0`, async () => {
+      const { code, stdout } = await run(`--runtime=${runtime}`, "exits/");
+      assert.match(stdout, /: exits\/b_test\.ts\nFAILED {2}its process, which 3 files share, ended early/);
+      assert.match(stdout, /^Runs: 0 passed, 1 failed, 2 missing$/m);
+      assert.equal(code, 1);
+    });
+
+    test(`the hooks of a file run around its own tests only, on ${runtime}`, async () => {
+      assert.equal((await run(`--runtime=${runtime}`, "hooks/")).last, "2 passed, 0 failed");
+      const order = await readFile(join(root, "hooks/order"), "utf8");
+      await rm(join(root, "hooks/order"));
+      assert.equal(order, "load before each test after ".repeat(2));
+    });
+  }
+
+  for (const runtime of ["deno", "node"]) {
+    test(`a stray error fails its own file, and no other that shares the process, on ${runtime}`, async () => {
+      const { stdout } = await run(`--runtime=${runtime}`, "strays/");
+      assert.match(stdout, /^Failed on \w+: strays\/a_hook_test\.ts: .*thrown by a hook/m);
+      assert.match(stdout, /^Failed on \w+: strays\/b_rejects_test\.ts: .*rejected at the end/m);
+      assert.match(stdout, /^Failed on \w+: strays\/c_late_test\.ts: .*thrown after the tests/m);
+      assert.match(stdout, /^Runs: 1 passed, 3 failed, 0 missing$/m);
+    });
+  }
 
   for (const flags of [[], ["--isolate"]]) {
     test(`lists the CPU time and the wall time of the dearest files ${flags}`.trim(), async () => {
@@ -286,6 +332,7 @@ describe("the test runner", () => {
         [["good", "nosuch"], /No test file has "nosuch"/],
         [["./lasting/two"], /leaves out .* deno task test:long lasting\/two_long_test\.ts/],
         [["--long", join(root, "once")], /leaves out .* deno task test once\/one_test\.ts/],
+        [["--minutes=soon"], /--minutes=soon: a number above 0/],
         [["--jobs=0"], /--jobs=0: a whole number/],
       ]
     ) {

@@ -154,7 +154,7 @@ export class Output {
 
 /** Returns the beginning of the first error that a runtime has printed, to be appended to a line. */
 function firstError(output: string): string {
-  const start = output.search(/^ *(?:error|\w*Error(?: \[\w+\])?): /m);
+  const start = output.search(/^ *\[?(?:error|\w*Error(?: \[\w+\])?): /m);
   if (start < 0) return "";
   return ` (${output.slice(start).replaceAll(/\s+/g, " ").trim().slice(0, ERROR_LENGTH)})`;
 }

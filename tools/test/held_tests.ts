@@ -1,0 +1,51 @@
+/**
+ * Stands for `node:test` in a process that several files share on Deno. It holds back the tests and hooks that a file
+ * declares while it loads, so that together.ts can put them into the file's suite.
+ *
+ * @module
+ */
+
+import * as real from "node:test";
+
+let held: (() => unknown)[] = [];
+let isLoading = false;
+
+/** Loads a test file, and holds back what it declares. */
+export async function holdTestsOf(url: string): Promise<void> {
+  held = [];
+  isLoading = true;
+  try {
+    await import(url);
+  } finally {
+    isLoading = false;
+  }
+}
+
+/** Declares the tests and hooks of the file that was loaded last. */
+export function declareHeldTests(): void {
+  for (const declare of held) declare();
+}
+
+function holding<Declare extends (...args: never[]) => unknown>(declare: Declare): Declare {
+  return new Proxy(declare, {
+    apply: (target, _, args: never[]) => isLoading ? void held.push(() => target(...args)) : target(...args),
+    // For `test.skip` and the like.
+    get: (target, name) => {
+      const member = Reflect.get(target, name);
+      return typeof member === "function" ? holding(member as Declare) : member;
+    },
+  });
+}
+
+/** As in `node:test`. */
+export const test: typeof real.test = holding(real.test);
+/** As in `node:test`. */
+export const describe: typeof real.describe = holding(real.describe);
+/** As in `node:test`. */
+export const before: typeof real.before = holding(real.before);
+/** As in `node:test`. */
+export const after: typeof real.after = holding(real.after);
+/** As in `node:test`. */
+export const beforeEach: typeof real.beforeEach = holding(real.beforeEach);
+/** As in `node:test`. */
+export const afterEach: typeof real.afterEach = holding(real.afterEach);
