@@ -7,6 +7,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import { pathsIn } from "../files.ts";
+import { testsNear } from "../test/nearby_tests.ts";
 
 /**
  * Returns the file of a target such as `os/kv/bucket.ts:10-20`.
@@ -44,13 +45,12 @@ export async function testsFor(
   sources: readonly string[],
   { root, parts }: { readonly root: string; readonly parts?: readonly string[] },
 ): Promise<string[]> {
-  const all = (await pathsIn(root)).filter((file) => file.endsWith("_test.ts"));
+  const paths = await pathsIn(root);
+  const all = paths.filter((file) => file.endsWith("_test.ts"));
   const short = all.filter((test) => !test.endsWith("_long_test.ts"));
   if (parts === undefined) {
-    const folders = await foldersNear(sources, root);
-    const nearby = short.filter((test) =>
-      folders.has(posix.dirname(test)) || importsAny(test, { sources, root })
-    );
+    const { direct, indirect } = testsNear(sources, { root, paths, tests: short });
+    const nearby = [...direct, ...indirect].sort();
     if (nearby.length === 0) throw new TypeError(`No test is near ${sources.join(" or ")}: use --tests=PART`);
     return nearby;
   }
@@ -60,23 +60,4 @@ export async function testsFor(
     return found;
   });
   return [...new Set(named)];
-}
-
-/** Returns the folders of the sources, and of all files that import one. */
-async function foldersNear(sources: readonly string[], root: string): Promise<ReadonlySet<string>> {
-  const importers = (await pathsIn(root))
-    .filter((file) =>
-      file.endsWith(".ts") && !file.endsWith("_test.ts") && importsAny(file, { sources, root })
-    );
-  // The tests at the top of a folder also cover its `internal/`.
-  const folders = [...sources, ...importers].map((file) => posix.dirname(file));
-  return new Set([...folders, ...folders.map((folder) => folder.replace(/\/internal$/, ""))]);
-}
-
-function importsAny(
-  file: string,
-  { sources, root }: { readonly sources: readonly string[]; readonly root: string },
-): boolean {
-  return [...readFileSync(join(root, file), "utf8").matchAll(/(?:from |import\()"(\.[^"]+)"/g)]
-    .some(([, path]) => sources.includes(posix.join(posix.dirname(file), path!)));
 }

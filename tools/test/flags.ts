@@ -16,7 +16,7 @@ import { type Stage, STAGES } from "./plan.ts";
 export interface TestFlags {
   /** `named`: the files of `parts` run whole and on all their runtimes, whatever the stage. */
   readonly stages: readonly Stage[] | "named";
-  /** A file runs if its path has one of these texts, or if the list is empty. */
+  /** A file runs if its path has one of these texts, or if the list is empty. A source file stands for its tests. */
   readonly parts: readonly string[];
   readonly group: string | undefined;
   readonly runtimes: readonly Runtime[];

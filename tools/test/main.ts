@@ -4,7 +4,7 @@
  *
  * ```
  * deno task test [--runtime=deno,bun,node] [--jobs=4] [--timeout=600] [--dearest=20] [--isolate] [--ci] [--bare]
- *   [--continue] [--minutes=60] [--root=folder] [part of a path]…
+ *   [--continue] [--minutes=60] [--root=folder] [part of a test's path, or a source file]…
  * deno task test:all [--stage=ci] [the same]
  * deno task test:long [--group=kafka] [the same]
  * ```
@@ -18,29 +18,28 @@
  * @module
  */
 
-import { readFileSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { createBarePath } from "./bare_path.ts";
-import { pathsIn } from "../files.ts";
 import { type Outcome, runFile } from "./file.ts";
 import { readTestFlags, type TestFlags } from "./flags.ts";
 import { FRUGAL } from "./frugal.ts";
-import { groupOf } from "./groups.ts";
 import { doJobs, type Job, jobsOf } from "./jobs.ts";
 import { Output } from "./output.ts";
-import { isPartial, readTestFile, type Run, runsOf, timeLimitOf } from "./plan.ts";
+import { isPartial, type Run, timeLimitOf } from "./plan.ts";
 import { killAll } from "./process.ts";
 import { SavedResults, verdictOf } from "./results.ts";
+import { findRuns } from "./selection.ts";
 import { runTogether } from "./shared_process.ts";
 
 let flags: TestFlags;
 let runs: readonly Run[];
 try {
   flags = readTestFlags();
-  runs = await findRuns();
+  runs = await findRuns(flags);
 } catch (error) {
   console.log(`${(error as Error).message}\n\n0 passed, 1 failed`);
   process.exit(1);
@@ -78,35 +77,6 @@ const note = runs.some(isPartial) && runs.every(({ hidden }) => hidden)
   ? "This command starts no servers. The task test:all also runs the tests that need them."
   : undefined;
 process.exitCode = output.finish({ dearest: flags.dearest, note }) ? 0 : 1;
-
-/** Returns what this command runs. Throws if that is nothing, or if a part of a path names no file. */
-async function findRuns(): Promise<Run[]> {
-  const { root, parts, group, stages, runtimes } = flags;
-  const named = (await pathsIn(root))
-    .filter((path) => path.endsWith("_test.ts"))
-    .filter((path) => parts.length === 0 || parts.some((part) => path.includes(part)));
-  const found = named.filter((path) => group === undefined || groupOf(path) === group)
-    .flatMap((path) => runsOf(readTestFile(path, readFileSync(join(root, path), "utf8")), runtimes))
-    .filter((run) => stages === "named" ? isNamedRun(run) : stages.includes(run.stage));
-  const unused = parts.find((part) => !found.some(({ file }) => file.path.includes(part)));
-  if (unused !== undefined) {
-    const leftOut = named.find((path) => path.includes(unused));
-    if (leftOut === undefined) throw new Error(`No test file has "${unused}" in its path.`);
-    const task = leftOut.endsWith("_long_test.ts") ? "test:long" : "test";
-    throw new Error(`This command leaves out ${leftOut}. To run that file: deno task ${task} ${leftOut}`);
-  }
-  const skipped = found.filter(({ file }) => file.marks.has("posix") && process.platform === "win32");
-  for (const { path } of new Set(skipped.map(({ file }) => file))) {
-    console.log(`Skipped, because it needs Linux or macOS: ${path}`);
-  }
-  if (found.length === skipped.length) throw new Error("This command has no test file to run.");
-  return found.filter((run) => !skipped.includes(run));
-}
-
-/** A file that the command line names runs whole, and on all its runtimes. */
-function isNamedRun(run: Run): boolean {
-  return !isPartial(run) && !run.file.path.endsWith("_long_test.ts");
-}
 
 async function runJob(job: Job): Promise<void> {
   if (sitting?.aborted) return;
