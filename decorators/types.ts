@@ -51,7 +51,8 @@ export type Wire<S> = S extends undefined ? void : S extends StandardSchemaV1<in
 export type Parsed<S> = S extends undefined ? void : S extends StandardSchemaV1<any, infer O> ? O : void;
 
 /** Puts an explanation into a compiler error. No value ever has this type. */
-export interface Misfit<Text extends string> {
+// `Text` has no constraint, because TypeScript 5.7 recurses too deeply when it checks that a `Difference` is a string.
+export interface Misfit<Text> {
   /** The explanation. */
   readonly "muon: schema and method disagree": Text;
 }
