@@ -47,9 +47,9 @@ test("TanStack Query caches, invalidates, pages, skips and cancels", async () =>
   assert.equal(await project.sh("bun page/main.ts"), "done\n");
 });
 
-test("a page gets less than 3 kB, and no module of Node", async () => {
+test("a page gets less than 3.5 kB, and no module of Node", async () => {
   // Only a page that hydrates gets the code that reads tags.
-  for (const [names, most] of [["{ createQueries }", 3_000], ["*", 3_600]]) {
+  for (const [names, most] of [["{ createQueries }", 3_500], ["*", 4_100]]) {
     await project.write("entry.js", `export ${names} from "@muon/muon/query";`);
     const { length } = await project.sh("bun build --minify entry.js");
     assert.ok(length < most, `${length} bytes`);

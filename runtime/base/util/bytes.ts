@@ -5,12 +5,12 @@
  */
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const documentDecoder = new TextDecoder("utf-8", { fatal: true });
-const lenient = new TextDecoder("utf-8", { ignoreBOM: true });
+const decoder = /* @__PURE__ */ new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const documentDecoder = /* @__PURE__ */ new TextDecoder("utf-8", { fatal: true });
+const lenient = /* @__PURE__ */ new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** An empty array. */
-export const EMPTY: Uint8Array = new Uint8Array(0);
+export const EMPTY: Uint8Array = /* @__PURE__ */ new Uint8Array(0);
 
 /** Whether a value is a `Uint8Array`, also one of another realm: Jest and `node:vm` have their own. */
 export function isBytes(value: unknown): value is Uint8Array {
