@@ -2,7 +2,6 @@
 // test: once
 // test: posix
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,6 +10,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { spawnInstance } from "../support/deno_deploy.ts";
+import { blockWith } from "../support/project.ts";
 import { ENTRIES } from "../support/suites/edge_shop.ts";
 import { writeShop } from "../support/tutorial_shop.ts";
 
@@ -53,8 +53,7 @@ test("an idle minute and a cold call of the cron job cost what the guide says", 
   });
 
   context.diagnostic(JSON.stringify({ minute, call, connections }));
-  const guide = readFileSync(join(ROOT, "docs/guides/deno_deploy.md"), "utf8").replaceAll(/\s+/g, " ");
-  const [, ofMinute, ofCall] = /about (\d+) statements a minute.*? about (\d+) for each call/.exec(guide);
+  const [ofMinute, ofCall] = (await blockWith("docs/guides/deno_deploy.md", "statements")).match(/^\d+/gm);
   assert.ok(minute <= ofMinute * TOLERANCE, `${minute} statements a minute`);
   assert.ok(call <= ofCall * TOLERANCE, `${call} statements for a call`);
   assert.equal(connections, "2");

@@ -13,6 +13,7 @@ import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { currentRuntime, ROOT, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
+import { blockWith } from "../support/project.ts";
 import { snippetsOf } from "../support/snippets.ts";
 import { RENAMED_FIELD_REPORT } from "./renamed_field.ts";
 
@@ -151,13 +152,11 @@ describe("README's tour", () => {
       assert.equal(found.length, 1, `README has one block that begins with "// ${name}"`);
       await writeFile(join(folder, name), found[0]!.code);
     }
-    output = /The client prints:\n\n```text\n([\s\S]*?)```/
-      .exec(await readFile(join(ROOT, "README.md"), "utf8"))?.[1];
+    output = await blockWith("README.md", "Hello John");
   });
   after(() => rm(folder, { recursive: true, force: true }));
 
   test("each example prints what its page shows", async () => {
-    assert.ok(output, "README says what the client prints");
     assert.equal(await play(folder), output);
   });
 

@@ -14,6 +14,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
+import { blockWith } from "../support/project.ts";
 import { rawRequest } from "../support/raw_http.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { filesOf, projectWith, writeFiles } from "./toolchain.ts";
@@ -25,9 +26,7 @@ for (const name of ["shop.ts", "express.ts", "fastify.ts", "lambda.ts", "cluster
 
 const EXPRESS = example["src/express.ts"].replace('["/orders', '["/hook", "/me", "/prices", "/orders');
 /** The example's program with a parser in front of muon. */
-const withParser = (parser: string): string =>
-  EXPRESS.replace("express();", `express();\napp.use(${parser});`);
-const page = await readFile(join(ROOT, "docs", "guides", "other_servers.md"), "utf8");
+const withParser = (statement: string): string => EXPRESS.replace("express();", `express();\n${statement}`);
 
 /** Further methods of the example's class. */
 const METHODS = `
@@ -88,13 +87,13 @@ await writeFiles(project, {
   ...example,
   "src/shop.ts": SHOP,
   "src/express.ts": EXPRESS,
-  "src/express_parser.ts": withParser(/`(express\.json\(\{ verify.*)`/.exec(page)[1]),
+  "src/express_parser.ts": withParser(await blockWith("docs/guides/other_servers.md", "rawBody })")),
   "src/express_web.ts": withWeb(EXPRESS).replace(
     "express();",
     'express();\napp.use("/me", (_, response, next) => (response.cookie("c", "3").vary("x-own"), next()));',
   ),
   "src/fastify_web.ts": withWeb(example["src/fastify.ts"]),
-  "forgetful.ts": withParser("express.json()").replace(
+  "forgetful.ts": withParser("app.use(express.json());").replace(
     "./shop",
     "./src/shop",
   ),

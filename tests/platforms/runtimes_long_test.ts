@@ -2,13 +2,14 @@
 // test: once
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { chmodSync, readFileSync } from "node:fs";
+import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { ROOT, RUNTIMES, testCommand } from "../../tools/runtimes.ts";
 import { unpackedFromNpm } from "../../tools/servers/install.ts";
 import { spawnProgram } from "../support/processes.ts";
+import { blockWith } from "../support/project.ts";
 import { sharedFolder } from "../support/shared.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { assertFirstDay } from "./first_day.ts";
@@ -68,10 +69,10 @@ async function assertPasses({ file, only }, { runtime, binary }) {
   assert.equal(await tests.exited, 0, tests.stdout + tests.stderr);
 }
 
-const [sentence] = /You need [^]*? a later version/.exec(readFileSync(join(ROOT, "README.md"), "utf8"));
+const versions = await blockWith("README.md", "TypeScript ");
 
 for (const runtime of RUNTIMES) {
-  const [lowest] = sentence.match(new RegExp(`(?<=${runtime}\\s)\\d+(\\.\\d+)*`, "i"));
+  const [lowest] = versions.match(new RegExp(`(?<=${runtime}\\s)\\d+(\\.\\d+)*`, "i"));
   for (const wanted of [`${lowest}.0.0`.split(".", 3).join("."), "latest"]) {
     test(`the packed package works on ${runtime} ${wanted}`, { skip: NEEDS_LINUX }, async () => {
       const binary = install(runtime, wanted);

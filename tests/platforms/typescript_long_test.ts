@@ -13,14 +13,12 @@ import { blockWith } from "../support/project.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { filesOf, GREETING, projectWith, writeFiles } from "./toolchain.ts";
 
-const guide = await readFile(join(ROOT, "docs", "guides", "node.md"), "utf8");
-const [, lowest] = /types need TypeScript (\S+) or\s+later/.exec(
-  await readFile(join(ROOT, "README.md"), "utf8"),
-);
-const [, lowestForNodeNext] = /CommonJS project needs TypeScript (\S+) or later/.exec(guide);
-const [, startLine] = /`(if \(require\.main.*)`/.exec(guide);
+const TYPESCRIPT_VERSION = /(?<=TypeScript )\d+\.\d+/;
+const [lowest] = TYPESCRIPT_VERSION.exec(await blockWith("README.md", "TypeScript "));
+const startLine = await blockWith("docs/guides/node.md", "require.main");
 const [installJest, runJest] = (await blockWith("docs/guides/node.md", "ts-jest")).trim().split("\n");
 const { "tsconfig.json": commonJsConfig, "jest.config.json": jestConfig } = await filesOf("node.md");
+const [lowestForNodeNext] = TYPESCRIPT_VERSION.exec(commonJsConfig);
 
 const project = await projectWith([
   ...installJest.split("--save-dev ")[1].split(" "),

@@ -2,7 +2,6 @@
 /** The broker on a server with a restricted user, an eviction policy, limits, and other programs. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { system as machine } from "../../../mod.ts";
@@ -11,12 +10,12 @@ import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { bytesOfText } from "../../../runtime/base/util/binary_text.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
+import { blockWith } from "../../../tests/support/project.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { open, redisHarness } from "../test_support/brokers.ts";
 
-const PAGE = readFileSync(new URL("../../../docs/reference/servers/redis.md", import.meta.url), "utf8");
-const RIGHTS = /`(~muon:[^`]*)`/.exec(PAGE)[1];
+const RIGHTS = (await blockWith("docs/reference/servers/redis.md", "~muon:")).trim();
 const QUEUE = { queue: "q" };
 const system = await machine();
 const skip = without("redis");
@@ -133,7 +132,7 @@ describe("redis on a hosted server", { skip }, () => {
     await broker.subscribe("t", handle, { ...QUEUE, from: "first" });
     const isIdle = async () => (await broker.queues()).every(({ waiting }) => waiting === 0);
     await until(isIdle, { despiteErrors: true });
-    await broker.subscribe("t", () => void got.push("another queue"), { queue: "other" });
+    await broker.subscribe("t", () => void got.push("another queue"), { queue: "other", from: "new" });
     for await (const letter of broker.deadLetters) await broker.deadLetters.redrive(letter);
     await until(isIdle, { despiteErrors: true });
     assert.deepEqual(got, [...bytes, 0xfe]);

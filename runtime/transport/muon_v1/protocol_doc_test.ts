@@ -117,12 +117,12 @@ describe("contributing/protocol.md", () => {
     ]);
     assert.equal(end.calls[3]!.signal.reason.detail, "enough");
     const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
-    assert.ok(page.includes(`call 3 has the \`traceparent\`\n\`${end.calls[1]!.traceparent}\``));
+    assert.ok(page.includes(`\n${end.calls[1]!.traceparent}\n`));
   });
 
   test("CREDIT, HEADER and a traced CALL, which that exchange had no need of, are as it says", async () => {
     const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
-    const traced = /`(82 [\da-f ]+)` is CALL 1/.exec(page)![1]!;
+    const traced = /^82 [\da-f ]+$/m.exec(page)![0];
     assert.deepEqual(new Explainer().explain(hex(traced)), [
       "CALL 1 TRACED a b c timeout=0 traceparent=00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01 body=",
     ]);
