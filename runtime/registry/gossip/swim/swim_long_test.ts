@@ -6,12 +6,24 @@ import {
   measureRing,
   timeToJoin,
   timeToNotice,
+  timeUntil,
 } from "../../../../tests/support/worlds/swim_ring.ts";
 
-test("1,000 members know of a killed one within 4 s in the median, and 8 s at worst", async () => {
-  const times = await measureRing({ size: 1_000, seeds: 20 }, (ring) => timeToNotice(ring, "kill"));
+test("1,000 members know of a killed one within 4 s in the median, and 1.5 s after the first of them", async () => {
+  const delays = [];
+  const times = await measureRing({ size: 1_000, seeds: 20 }, async (ring) => {
+    const { sim, deaths } = ring;
+    const firstVerdict = timeUntil(sim, () => deaths.length > 0).then(() => sim.elapsed);
+    const time = await timeToNotice(ring, "kill");
+    delays.push(sim.elapsed - await firstVerdict);
+    return time;
+  });
   console.log(`killed, 1000 members: median ${times[10]} ms, worst ${times[19]} ms`);
-  assert.ok(times[10]! <= 4_000 && times[19]! <= 8_000, `${times}`);
+  assert.ok(times[10]! <= 4_000, `${times}`);
+  assert.ok(Math.max(...delays) <= 1_500, `${delays}`);
+  // Each member probes a random one each second, so the victim is not probed for t seconds with the probability e^-t.
+  // One of 20 seeds thus waits 10 s in one of 1,000 runs. The probe then takes 1 s, and the report 1.5 s.
+  assert.ok(times[19]! <= 12_500, `${times}`);
 });
 
 test("all members know of a lost machine within 25 s", async () => {
