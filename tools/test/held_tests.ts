@@ -37,8 +37,26 @@ function holding<Declare extends (...args: never[]) => unknown>(declare: Declare
   });
 }
 
+/** Returns the body of a test with its clean-up. Deno runs `t.after` only outside of suites, and never restores mocks. */
+function withCleanUp(body: (t: real.TestContext) => unknown): (t: real.TestContext) => Promise<void> {
+  return async (t) => {
+    const hooks: (() => unknown)[] = [];
+    try {
+      await body(Object.assign(t, { after: (hook: () => unknown) => void hooks.push(hook) }));
+    } finally {
+      for (const hook of hooks) await hook();
+      real.mock.restoreAll();
+    }
+  };
+}
+
 /** As in `node:test`. */
-export const test: typeof real.test = holding(real.test);
+export const test: typeof real.test = holding(
+  new Proxy(real.test, {
+    apply: (target, _, args) =>
+      target(...args.map((arg) => typeof arg === "function" ? withCleanUp(arg) : arg)),
+  }),
+);
 /** As in `node:test`. */
 export const describe: typeof real.describe = holding(real.describe);
 /** As in `node:test`. */

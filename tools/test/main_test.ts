@@ -51,7 +51,7 @@ test("finds nothing of other files", () => {
 
 /** A file that awaits while it loads, and notes its hooks and tests in the file `order` of its folder. */
 const HOOKS = `import { appendFileSync } from "node:fs";
-import { after, before, beforeEach, describe, test } from "node:test";
+import { after, before, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 const note = (text) => () => appendFileSync(new URL("order", import.meta.url), text + " ");
 note("load")();
@@ -59,7 +59,7 @@ await setTimeout(10);
 before(note("before"));
 beforeEach(note("each"));
 after(note("after"));
-describe("group", () => { test("one", note("test")); });
+test("one", (t) => { t.after(note("clean-up")); note("test")(); });
 `;
 
 /** A test that uses so many ms of CPU time, and then sleeps. */
@@ -276,7 +276,7 @@ describe("the test runner", () => {
       assert.equal((await run(`--runtime=${runtime}`, "hooks/")).last, "2 passed, 0 failed");
       const order = await readFile(join(root, "hooks/order"), "utf8");
       await rm(join(root, "hooks/order"));
-      assert.equal(order, "load before each test after ".repeat(2));
+      assert.equal(order, "load before each test clean-up after ".repeat(2));
     });
   }
 
