@@ -97,6 +97,8 @@ interface Baseline extends WithNextTime {
 /** Returns the first scheduled time after a given time, in ms since the epoch, or `Infinity` if there is none. */
 type NextTimeFunction = (after: number) => number;
 type ScheduleOptions = EveryOptions & { readonly when: string | number };
+/** What differs between a scheduled run, which has a `cause`, and an operator's run, which reports to `ended`. */
+type RunOrigin = Pick<Parameters<HostedJob["run"]>[1], "cause" | "ended">;
 
 /** The scheduler of one `@Every`. */
 export class Schedule implements Scheduler, RunsOnDemand {
@@ -207,6 +209,9 @@ export class Schedule implements Scheduler, RunsOnDemand {
   /**
    * Runs a job at an operator's request. If the job would catch up on a missed time, this run is recorded as the run for
    * that time. It replaces no other scheduled run.
+   *
+   * The run has no cause, like a script. So it may repeat the starts of workflows that a failed run has made, and go on
+   * with the rest.
    */
   async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
     const job = this.#jobsByName.get(name);
@@ -230,7 +235,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
         const time = this.#catchUp === false
           ? Infinity
           : await this.#openTimeAfter(await this.#baselineOf(name, now));
-        if (time > now) return void await this.#run(job, { time: now, lease }, result.resolve);
+        if (time > now) return void await this.#run(job, { time: now, lease }, { ended: result.resolve });
         if (await this.#runRecorded(job, { time, lease }, { lastRun, ended: result.resolve }) !== undefined) {
           return;
         }
@@ -349,17 +354,14 @@ export class Schedule implements Scheduler, RunsOnDemand {
     if (this.#staysAwake?.() === false || await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
-    return await this.#runRecorded(job, { time, lease }, { lastRun });
+    return await this.#runRecorded(job, { time, lease }, { lastRun, cause: digest("job", job.name, time) });
   }
 
   /** Records a run, and performs it. Returns when it began, or `undefined` if `lastRun` has been replaced meanwhile. */
   async #runRecorded(
     job: Job,
     { time, lease }: Tick,
-    { lastRun, ended }: {
-      readonly lastRun: Stored<JobRunRecord> | undefined;
-      readonly ended?: (result: JobResult) => void;
-    },
+    { lastRun, ...origin }: RunOrigin & { readonly lastRun: Stored<JobRunRecord> | undefined },
   ): Promise<number | undefined> {
     const { clock, platform } = this.#context.system;
     const nextTimeAfter = await this.#parseScheduleOnce();
@@ -375,7 +377,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
       kv.commit([step], options)
     );
     if (revision === undefined) return undefined;
-    const status = await this.#run(job, { time, lease }, ended);
+    const status = await this.#run(job, { time, lease }, origin);
     let storedRun: Stored<JobRunRecord> | undefined = { value: run, revision };
     // Retry after a conflict, because a node with a changed schedule may have stored its next time meanwhile.
     while (storedRun?.value.began === beganAt) {
@@ -387,7 +389,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
     return beganAt;
   }
 
-  async #run(job: Job, tick: Tick, ended?: (result: JobResult) => void): Promise<string> {
+  async #run(job: Job, tick: Tick, origin: RunOrigin): Promise<string> {
     const { clock } = this.#context.system;
     const { timeout = 3_600_000 } = this.#options;
     const timeoutController = new AbortController();
@@ -399,8 +401,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const status = (job as HostedJob).run(tick, {
       signal,
       deadline: timer && clock.now() + timeout,
-      cause: digest("job", job.name, tick.time),
-      ...ended && { ended },
+      ...origin,
     });
     clock.track?.(status);
     return await status.finally(() => timer?.cancel());
