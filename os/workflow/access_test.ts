@@ -104,7 +104,7 @@ describe("a guard", () => {
     for (const id of ["ada", "bob", "ada"]) {
       await node.run().send("go", undefined, { ...await login(node, id), idempotencyKey: "k" });
     }
-    assert.equal(world.head().inbox.length, 2);
+    assert.equal(world.runRecord().inbox.length, 2);
   });
 });
 

@@ -196,7 +196,7 @@ describe("a parent", () => {
     await run().resume();
     assert.equal(await world.until(run().result()), "kept");
     await world.clock.advance(60 * MINUTE);
-    assert.equal(world.head("p", "pack"), undefined);
+    assert.equal(world.runRecord("p", "pack"), undefined);
   });
 });
 
@@ -310,7 +310,7 @@ describe("a failure", () => {
         { onFault: "block", pack: { onFault } },
       );
       await run().start();
-      assert.deepEqual([await world.state(run()), world.head("p", "pack").state], states);
+      assert.deepEqual([await world.state(run()), world.runRecord("p", "pack").state], states);
     }
   });
 
@@ -572,7 +572,12 @@ for (const meanwhile of ["has ended", "is deleted"]) {
       const result = await perform();
       if (name !== "get" || !key.endsWith("/run/shop/pack/p")) return result;
       node.around = (next) => next();
-      const ended = encodeRunRecord({ ...world.head("p", "pack"), state: "done", ended: 1, lastEntry: 1 });
+      const ended = encodeRunRecord({
+        ...world.runRecord("p", "pack"),
+        state: "done",
+        ended: 1,
+        lastEntry: 1,
+      });
       world.memory.commit([{ key, value: meanwhile === "has ended" ? ended : null }]);
       return result;
     };

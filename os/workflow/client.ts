@@ -203,7 +203,7 @@ type Endpoints = Record<
  * How long `result` keeps trying while the service is unavailable (`patience`), and its delay between two calls
  * (`pause`), in ms.
  */
-const RESULT_POLLING = { patience: 60_000, pause: 250 } as const;
+const RESULT_POLLING = { timeout: 60_000, pause: 250 } as const;
 
 const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => system.clock };
 
@@ -433,7 +433,7 @@ async function pollForOutput(
       failingSince = undefined;
     } catch (error) {
       failingSince ??= clock.now();
-      const retryDeadline = Math.min(deadline, failingSince + RESULT_POLLING.patience);
+      const retryDeadline = Math.min(deadline, failingSince + RESULT_POLLING.timeout);
       if (
         !isUnavailable(error) || options.signal?.aborted ||
         clock.now() + RESULT_POLLING.pause >= retryDeadline

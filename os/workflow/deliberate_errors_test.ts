@@ -76,7 +76,7 @@ async function shop(rest, { options = {}, polls = false } = {}) {
 async function shopWithFormat1(rest, how?) {
   const world = await shop((flow) => flow.sleep("a second", 1_000).then(() => rest(flow)), how);
   await world.clock.advance(0);
-  world.changeHead({ format: undefined, causes: undefined });
+  world.changeRunRecord({ format: undefined, causes: undefined });
   return world;
 }
 
@@ -202,7 +202,7 @@ test("the step runs again by itself, with its key and ever longer pauses, and th
   assert.deepEqual([state, open.map(({ name }) => name)], ["blocked", ["ship"]]);
   assert.match(reason, /^An attempt of the step "ship" has failed: \[permission_denied\]/);
   assert.deepEqual(attempts.map(({ attempt }) => attempt), [1, 2, 3, 4]);
-  assert.deepEqual(world.facts().map(({ kind }) => kind), [
+  assert.deepEqual(world.journalEntries().map(({ kind }) => kind), [
     "start",
     "ok",
     "retry",
@@ -213,7 +213,7 @@ test("the step runs again by itself, with its key and ever longer pauses, and th
   isRefused = false;
   assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["done", ["charge"]]);
   assert.equal(new Set(attempts.map(({ key }) => key)).size, 1);
-  assert.deepEqual([world.logged(/run blocked/).length, world.head().rewrites], [4, undefined]);
+  assert.deepEqual([world.logged(/run blocked/).length, world.runRecord().rewrites], [4, undefined]);
 });
 
 test("a step gets more than its own attempts only from resume", async () => {
@@ -327,7 +327,7 @@ describe("steps that fail side by side", () => {
     assert.equal(rewrites, 100);
     await world.deploy(world.rest);
     await world.clock.advance(2 * MINUTE);
-    assert.deepEqual([world.head().state, attempts[3], attempts[4] > 1], ["blocked", 1, true]);
+    assert.deepEqual([world.runRecord().state, attempts[3], attempts[4] > 1], ["blocked", 1, true]);
   });
 });
 
@@ -410,7 +410,7 @@ describe("a parent", () => {
 
   test("waits for a child that a fault has blocked", async () => {
     await using world = await withChild(refusedLogin);
-    assert.deepEqual([await world.state(world.run, HOUR), world.head("parcel", "pack").state], [
+    assert.deepEqual([await world.state(world.run, HOUR), world.runRecord("parcel", "pack").state], [
       "waiting",
       "blocked",
     ]);
@@ -441,7 +441,9 @@ test("a child that has failed is not started again together with a step", async 
     await Promise.any([shipping, flow.call("parcel", "pack")]);
   }, { options: { pack } });
   assert.deepEqual([await world.state(world.run, HOUR), attempts], ["blocked", 1]);
-  assert.deepEqual(world.facts().filter(({ kind }) => kind === "error").map(({ name }) => name), ["parcel"]);
+  assert.deepEqual(world.journalEntries().filter(({ kind }) => kind === "error").map(({ name }) => name), [
+    "parcel",
+  ]);
 });
 
 test("an error that the method has created blocks the run also beside the error of a step", async () => {
@@ -472,9 +474,9 @@ describe("a stored run of format 1", () => {
       flow.sleep("round", MINUTE).then(() => flow.restart())
     );
     await world.clock.advance(MINUTE / 2);
-    assert.equal(world.head().format, undefined);
+    assert.equal(world.runRecord().format, undefined);
     await world.clock.advance(MINUTE);
-    assert.deepEqual([world.head().format, world.head().version], [3, 1]);
+    assert.deepEqual([world.runRecord().format, world.runRecord().version], [3, 1]);
   });
 
   test("starts children of format 3", async () => {
@@ -484,6 +486,6 @@ describe("a stored run of format 1", () => {
       { options },
     );
     await world.clock.advance(MINUTE);
-    assert.deepEqual([world.head().format, world.head("parcel", "pack").format], [undefined, 3]);
+    assert.deepEqual([world.runRecord().format, world.runRecord("parcel", "pack").format], [undefined, 3]);
   });
 });

@@ -90,7 +90,7 @@ describe("new code", () => {
       await old.stop();
       const exported = exportJournal(
         { service: "shop", workflow: "order", id: "1", version: 1 },
-        world.facts(),
+        world.journalEntries(),
       );
       const journal = JSON.parse(JSON.stringify(exported));
       assert.deepEqual(await replay(old.Shop, journal), ["pause"]);
@@ -222,6 +222,6 @@ describe("a bug in the method", () => {
     await run().start();
     await world.clock.advance(190 * MINUTE);
     assert.deepEqual(tries, [0, 1, 3, 7, 15, 31, 63, 123, 183]);
-    assert.deepEqual(world.facts().map(({ name }) => name), [undefined, "quick", "slow"]);
+    assert.deepEqual(world.journalEntries().map(({ name }) => name), [undefined, "quick", "slow"]);
   });
 });

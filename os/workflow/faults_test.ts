@@ -111,7 +111,7 @@ describe("another node", () => {
     await first.run().start();
     await world.clock.advance(0);
     await first.stop();
-    assert.deepEqual([world.head().state, world.head().owner], ["running", undefined]);
+    assert.deepEqual([world.runRecord().state, world.runRecord().owner], ["running", undefined]);
     assert.deepEqual([await world.state(run(), 1_000), done], ["done", ["x a", "y b", "y c"]]);
   });
 
@@ -131,7 +131,7 @@ describe("another node", () => {
     await first.stop();
     assert.equal(signal.aborted, true);
     assert.equal(await world.until(run().result()), "y,y,y");
-    assert.deepEqual(world.facts().filter(({ kind }) => kind === "retry"), []);
+    assert.deepEqual(world.journalEntries().filter(({ kind }) => kind === "retry"), []);
   });
 
   test("is the only one to record, if the former owner comes back", async () => {
@@ -185,7 +185,7 @@ describe("the store", () => {
         const node = await world.node(threeSteps(done, "x"));
         atCommit(node, commit, async (perform) => (isApplied && await perform(), away()));
         await node.run().start();
-        assert.deepEqual([await world.state(node.run(), 200), done, world.facts().length], ["done", [
+        assert.deepEqual([await world.state(node.run(), 200), done, world.journalEntries().length], ["done", [
           "x a",
           "x b",
           "x c",
@@ -216,7 +216,7 @@ describe("the store", () => {
     atCommit(node, 3, (perform) => {
       world.memory.commit([{
         key: `${LOG}000002`,
-        value: encode([{ ...world.facts()[1], name: "b", value: encode("y") }]),
+        value: encode([{ ...world.journalEntries()[1], name: "b", value: encode("y") }]),
       }]);
       return perform();
     });
@@ -336,7 +336,7 @@ describe("a node", () => {
         await flow.step(`${n}`, () => {});
         if (replays === 1) continue;
         world.clock.jump(4_000);
-        leases.push(world.head().due - world.clock.wall());
+        leases.push(world.runRecord().due - world.clock.wall());
       }
       await flow.sleep("s", 1_000);
     });
@@ -387,7 +387,7 @@ describe("a node", () => {
     for (const last of "aabb") {
       const node = await world.node(method(last));
       await node.run().start();
-      takeovers.push(world.head().takeovers);
+      takeovers.push(world.runRecord().takeovers);
       node.cut();
       await world.clock.advance(11_000);
     }

@@ -15,12 +15,15 @@ describe("a stop that runs out of time", () => {
     for (const id of "abc") await node.run(id).start();
     for (let deploys = 0; deploys < 5; deploys++) {
       await world.clock.advance(1_000);
-      assert.deepEqual([begun.splice(0).sort(), world.head("a").takeovers], [["a", "b", "c"], undefined]);
+      assert.deepEqual([begun.splice(0).sort(), world.runRecord("a").takeovers], [
+        ["a", "b", "c"],
+        undefined,
+      ]);
       const next = await start();
       await node.stop();
       node = next;
     }
-    assert.deepEqual(world.facts("a").map(({ kind }) => kind), ["start"]);
+    assert.deepEqual(world.journalEntries("a").map(({ kind }) => kind), ["start"]);
   });
 
   test("hands over a run whose undo is running", async () => {
@@ -46,7 +49,7 @@ describe("a stop that runs out of time", () => {
     const began = world.clock.now();
     await node.stop();
     assert.ok(world.clock.now() - began < 2_000);
-    assert.notEqual(world.head().owner, undefined);
+    assert.notEqual(world.runRecord().owner, undefined);
   });
 });
 
@@ -66,7 +69,7 @@ describe("an outage of the store that outlasts the lease", () => {
     await world.clock.advance(700);
     owner.around = reachable;
     const output = await world.until(owner.run().result());
-    assert.deepEqual(world.facts().map(({ kind }) => kind), ["start", "ok", "end"]);
+    assert.deepEqual(world.journalEntries().map(({ kind }) => kind), ["start", "ok", "end"]);
     assert.equal(world.logged(/cannot record a run/).length, 1);
     return { begun, output };
   }
@@ -121,7 +124,7 @@ describe("the lease", () => {
         const node = await world.node((_, flow) => flow.step("a", never), { lease }, { stopTimeout: 0 });
         await node.run().start();
         await world.clock.advance(0);
-        leases.push(world.head().due - world.clock.wall());
+        leases.push(world.runRecord().due - world.clock.wall());
         node.cut();
         await node.stop();
         await world.clock.advance(leases.at(-1));
@@ -137,12 +140,12 @@ describe("the lease", () => {
     await first.run().start();
     await world.clock.advance(0);
     first.cut();
-    world.changeHead({ takeovers: 4 });
+    world.changeRunRecord({ takeovers: 4 });
     await world.node(method);
     await world.clock.advance(15_000);
-    assert.ok(world.head().due - world.clock.wall() > 150_000);
+    assert.ok(world.runRecord().due - world.clock.wall() > 150_000);
     await (await world.node(method)).run().cancel();
     await world.clock.advance(3_400);
-    assert.equal(world.head().state, "canceled");
+    assert.equal(world.runRecord().state, "canceled");
   });
 });

@@ -283,9 +283,9 @@ describe("runs that wait for a rate", () => {
     const slow = await node({ rate: 1 / 3_600 });
     await start(slow, ...ids(3));
     await slow.stop();
-    world.changeHead({ state: "canceled", ended: world.clock.wall(), gate: undefined }, "a1");
+    world.changeRunRecord({ state: "canceled", ended: world.clock.wall(), gate: undefined }, "a1");
     await node({ rate: 10, burst: 1 });
     await world.clock.advance(1_000);
-    assert.deepEqual([began, world.head("a1").state], [["a0 0", "a2 100"], "canceled"]);
+    assert.deepEqual([began, world.runRecord("a1").state], [["a0 0", "a2 100"], "canceled"]);
   });
 });

@@ -57,7 +57,7 @@ describe("a run with many pauses", () => {
     const { run } = await world.node(importer(40).method);
     await run().start();
     await world.clock.advance(30 * MINUTE);
-    const [step, sleep] = world.facts().slice(-2);
+    const [step, sleep] = world.journalEntries().slice(-2);
     const [stepKey, sleepKey] = world.memory.list("muon.flow/log/").slice(-2).map(({ key }) => key);
     world.memory.commit([
       { key: stepKey, value: encode([{ ...step, value: encode(1_001) }]) },
@@ -99,11 +99,11 @@ describe("a run with many pauses", () => {
 
 test("a node keeps only long parked runs, and forgets the oldest beyond 16 MiB", () => {
   const parked = new ParkedRunCache();
-  const runOf = (facts) => ({
+  const runOf = (entryCount) => ({
     replay: {},
     unapplied: [],
     firstEntry: 0,
-    end: { facts, entries: 1, bytes: 6 * 2 ** 20 },
+    end: { entryCount, batchCount: 1, bytes: 6 * 2 ** 20 },
   });
   for (const id of ["a", "b", "b", "c"]) parked.keep(id, runOf(64));
   parked.keep("short", runOf(63));

@@ -110,7 +110,7 @@ describe("the error of a step", () => {
     });
     await run().start();
     await world.clock.advance(0);
-    return { line: fieldsOf(world, /step failed/)[0], fact: world.facts()[1], lines: world.lines };
+    return { line: fieldsOf(world, /step failed/)[0], fact: world.journalEntries()[1], lines: world.lines };
   }
 
   test("is readable if it is a plain object, without its secrets, and the log says what the method gets", async () => {
@@ -159,7 +159,7 @@ test("a run with 1,000 unread signals still takes the signal that it waits for",
   const { run } = await world.node((_, flow) => flow.wait("end", "stop"), { signals });
   await run().start();
   await world.clock.advance(0);
-  world.changeHead({
+  world.changeRunRecord({
     inbox: Array.from({ length: 1_000 }, (_, n) => ({ signal: "go", digest: `${n}`, time: 0 })),
   });
   await assert.rejects(run().send("go", 1), { status: "resource_exhausted" });

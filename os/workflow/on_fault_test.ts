@@ -130,9 +130,12 @@ describe('with onFault: "block"', () => {
       ]), BLOCK);
     await run().start();
     assert.deepEqual([await world.state(run(), 29_999), await world.state(run(), 1)], ["running", "blocked"]);
-    assert.deepEqual([done, world.facts().filter(({ kind }) => kind === "retry").length], [["slow"], 150]);
+    assert.deepEqual([done, world.journalEntries().filter(({ kind }) => kind === "retry").length], [
+      ["slow"],
+      150,
+    ]);
     await world.clock.advance(4 * MINUTE);
-    assert.deepEqual([done, world.head().due - world.clock.wall()], [["slow", "next"], 4 * MINUTE]);
+    assert.deepEqual([done, world.runRecord().due - world.clock.wall()], [["slow", "next"], 4 * MINUTE]);
     isMended = true;
     assert.equal(await world.state(run(), 4 * MINUTE), "done");
   });
@@ -175,7 +178,7 @@ test("attempts that are repeated do not count towards the facts of a journal", a
   });
   await run().start();
   assert.equal(await world.state(run(), MINUTE), "done");
-  assert.ok(world.facts().length > 10_000);
+  assert.ok(world.journalEntries().length > 10_000);
 });
 
 test("onFault must be block or fail", () => {

@@ -36,7 +36,8 @@ for (const polls of [true, false]) {
       await world.clock.advance(MINUTE);
       assert.equal(began.length, countAtPause);
       assert.equal(
-        [...world.facts("a"), ...world.facts("b")].filter(({ kind }) => kind === "ok").length,
+        [...world.journalEntries("a"), ...world.journalEntries("b")].filter(({ kind }) => kind === "ok")
+          .length,
         countAtPause,
       );
       const { runs } = await ask(third, { action: "list", state: "queued" });
@@ -71,7 +72,7 @@ for (const polls of [true, false]) {
       assert.ok(Math.abs(summary.pausedAt - pausedAt) < 1_000);
       await world.until(resumeWorkflow(shop.mesh, ORDER));
       await world.clock.advance(2_000);
-      assert.deepEqual([attempts, world.head("done"), world.head("retried").state], [
+      assert.deepEqual([attempts, world.runRecord("done"), world.runRecord("retried").state], [
         [1, 2],
         undefined,
         "done",
@@ -128,7 +129,7 @@ describe("a pause", () => {
     await ask(shop, { action: "pause" });
     for (const id of ["long", "parked"]) await shop.run(id).send("go");
     await world.clock.advance(5_000);
-    assert.deepEqual([began, world.head("parked").inbox.length], [[], 1]);
+    assert.deepEqual([began, world.runRecord("parked").inbox.length], [[], 1]);
     await ask(shop, { action: "unpause" });
     await world.clock.advance(1_000);
     assert.deepEqual(began.sort(), ["long", "parked"]);

@@ -61,9 +61,9 @@ describe("a node that tidies up late after a restart", () => {
     await run.start("later");
     await run.send("go", 1);
     await world.clock.advance(0);
-    const facts = world.facts();
+    const facts = world.journalEntries();
     await release();
-    assert.deepEqual(world.facts(), facts);
+    assert.deepEqual(world.journalEntries(), facts);
   });
 
   for (
@@ -153,10 +153,10 @@ describe("a slow retry", () => {
     await other.remove("1");
     await other.run().start("later");
     await world.clock.advance(10);
-    const facts = world.facts();
+    const facts = world.journalEntries();
     await release();
     assert.match(String(retry.error), /its state is done/);
-    assert.deepEqual(world.facts(), facts);
+    assert.deepEqual(world.journalEntries(), facts);
   });
 });
 
@@ -251,13 +251,13 @@ describe("a slow claim", () => {
     const dead = await world.node(method, {}, { stopTimeout: 0 });
     await dead.run().start();
     dead.cut();
-    world.changeHead({ takeovers: 9 });
+    world.changeRunRecord({ takeovers: 9 });
     const slow = await world.node(method);
     const release = delay(world, slow, writes("/blocked/"));
     await world.clock.advance(11_000);
     await slow.run().cancel();
     await release();
-    assert.equal(world.head().canceled, true);
+    assert.equal(world.runRecord().canceled, true);
   });
 });
 
@@ -283,7 +283,7 @@ describe("another node leaves a run to its owner", () => {
     await startOther();
     await world.clock.advance(2_000);
     await release();
-    assert.deepEqual([begun, world.head().takeovers], [["owner"], undefined]);
+    assert.deepEqual([begun, world.runRecord().takeovers], [["owner"], undefined]);
   });
 
   test("when it stores a signal or a cancellation for the run", async () => {
@@ -291,11 +291,11 @@ describe("another node leaves a run to its owner", () => {
     const { begun, startOther } = await twoNodes(world);
     await world.clock.advance(1_000);
     const { run } = await startOther();
-    const { owner } = world.head();
+    const { owner } = world.runRecord();
     await run().send("go", 1);
     await run().cancel();
     await world.clock.advance(2_000);
-    assert.deepEqual([begun, world.head().owner], [["owner"], owner]);
+    assert.deepEqual([begun, world.runRecord().owner], [["owner"], owner]);
   });
 
   test("for a moment after an outage of the store, although it is the first to see the lease ended", async () => {

@@ -75,7 +75,7 @@ describe("a run that restarts", () => {
     for (const n of [0, 99, 100, 200]) await run().send("add", 1, { idempotencyKey: `${n}` });
     await assert.rejects(run().send("add", 2, { idempotencyKey: "0" }), /other data/);
     await world.clock.advance(2 * MINUTE);
-    assert.deepEqual([world.keys("in"), world.facts().map(({ kind }) => kind)], [[], [
+    assert.deepEqual([world.keys("in"), world.journalEntries().map(({ kind }) => kind)], [[], [
       "start",
       "ok",
       "ok",
@@ -95,11 +95,11 @@ describe("a run that restarts", () => {
     await node.run().start(0);
     await node.run().send("add", 1);
     await world.clock.advance(MINUTE);
-    assert.equal(world.facts().filter(({ kind }) => kind === "start").length, 2);
+    assert.equal(world.journalEntries().filter(({ kind }) => kind === "start").length, 2);
     node.around = (perform) => perform();
     await node.run().send("add", 1);
     await world.clock.advance(MINUTE);
-    assert.deepEqual(world.facts().map(({ kind }) => kind), ["start", "open"]);
+    assert.deepEqual(world.journalEntries().map(({ kind }) => kind), ["start", "open"]);
     await world.clock.advance(31 * DAY);
     assert.deepEqual(world.keys("in"), []);
   });

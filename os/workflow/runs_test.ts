@@ -22,7 +22,7 @@ describe("a start", () => {
     await assert.rejects(run().start({ a: 1, b: 3 }), { status: "already_exists" });
     assert.deepEqual(await world.until(run().result()), [{ a: 2, b: 2, c: 1 }]);
     await run().start({ a: 1, b: 2 });
-    assert.deepEqual([await world.state(run()), world.facts().length], ["done", 4]);
+    assert.deepEqual([await world.state(run()), world.journalEntries().length], ["done", 4]);
   });
 
   test("refuses a wrong id or input, and stores nothing", async () => {
@@ -199,6 +199,6 @@ describe("a run that has ended", () => {
     await slow.run().start(100);
     await world.clock.advance(2_000);
     await held[1]();
-    assert.deepEqual([await world.until(slow.run().result()), world.facts().length], [100, 104]);
+    assert.deepEqual([await world.until(slow.run().result()), world.journalEntries().length], [100, 104]);
   });
 });

@@ -73,7 +73,7 @@ describe("a signal", () => {
     }, { signals });
     await node.run().start();
     node.around = async (perform, { name, key }) => {
-      if (name === "list" && key.includes("/log/")) await node.run().send("note", world.head().state);
+      if (name === "list" && key.includes("/log/")) await node.run().send("note", world.runRecord().state);
       return perform();
     };
     await world.clock.advance(1_000);
@@ -178,7 +178,7 @@ describe("a signal", () => {
     const { run } = await world.node((_, flow) => flow.wait("w", "stop"), { signals });
     await run().start();
     await world.clock.advance(0);
-    world.changeHead({
+    world.changeRunRecord({
       inbox: Array.from({ length: 999 }, (_, n) => ({ signal: "note", digest: `${n}`, time: 0 })),
     });
     await run().send("note", "last");

@@ -164,7 +164,12 @@ describe("a step", () => {
     });
     await run().start();
     assert.deepEqual([await world.state(run(), 499), await world.state(run(), 1)], ["running", "done"]);
-    assert.deepEqual(world.facts().map(({ kind, name }) => name ?? kind), ["start", "broken", "slow", "end"]);
+    assert.deepEqual(world.journalEntries().map(({ kind, name }) => name ?? kind), [
+      "start",
+      "broken",
+      "slow",
+      "end",
+    ]);
   });
 });
 
@@ -201,7 +206,7 @@ describe("parallel steps", () => {
     await run("many").start([130, 0]);
     await run("large").start([8, 250_000]);
     assert.equal((await world.status(run("many"))).open.length, 100);
-    assert.equal(world.facts("many").length, 261);
+    assert.equal(world.journalEntries("many").length, 261);
     assert.ok(world.keys("log/shop/order/many/").length <= 8);
     assert.deepEqual([await world.state(run("many"), 1_000), await world.state(run("large"))], [
       "done",

@@ -82,7 +82,7 @@ describe("a run that fails", () => {
     );
     await run().start();
     const { state, open } = await world.status(run());
-    assert.deepEqual([state, open[0].type, world.head().owner], ["undoing", "undo", undefined]);
+    assert.deepEqual([state, open[0].type, world.runRecord().owner], ["undoing", "undo", undefined]);
     assert.deepEqual([await world.state(run(), MINUTE), done.length], ["failed", 4]);
   });
 

@@ -58,7 +58,7 @@ test("no catch gets an unknown outcome, however often the run is resumed", async
     await using world = await bank(withBackup(book("first"), options), { failing: ["first"] });
     for (let resumes = 0; resumes < 3; resumes++) {
       const { state, reason } = await world.status(world.run, 2 * HOUR);
-      assert.deepEqual([state, world.booked(), world.head().due], ["blocked", ["first"], undefined]);
+      assert.deepEqual([state, world.booked(), world.runRecord().due], ["blocked", ["first"], undefined]);
       assert.match(reason, /^Only resume repeats the step "first": .* --no_effect$/);
       await world.run.resume();
     }
@@ -93,7 +93,7 @@ test("with noEffect, the call runs again, and the undo gets the key that has tak
   const { state, version } = await world.status(world.run, HOUR);
   assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "charge", "charge", "refund"]]);
   const keys = world.calls.map(([, key]) => key);
-  assert.deepEqual(world.head().newKeys, { "step charge": 2 });
+  assert.deepEqual(world.runRecord().newKeys, { "step charge": 2 });
   assert.deepEqual([new Set(keys).size, keys[3]], [3, keys[2]]);
 });
 
@@ -140,7 +140,7 @@ for (const [when, retries] of Object.entries(PARALLEL_RETRIES)) {
       /old keys: the step "(.)"\. Only the step "(.)" can get a new key/.exec(reason) ?? [];
     assert.deepEqual([other, covered].sort(), ["a", "b"], reason);
     await world.declareNoEffect();
-    assert.deepEqual(world.head().newKeys, { [`step ${covered}`]: 1 });
+    assert.deepEqual(world.runRecord().newKeys, { [`step ${covered}`]: 1 });
   });
 }
 
@@ -172,7 +172,7 @@ test("a run that does not wait for an operator refuses noEffect", async () => {
     await using world = await bank(method, { options: { retention: Infinity } });
     assert.equal(await world.state(world.run, DAY), state);
     await assert.rejects(world.declareNoEffect(), { status: "failed_precondition" });
-    assert.equal(world.head().newKeys, undefined);
+    assert.equal(world.runRecord().newKeys, undefined);
   }
 });
 
@@ -255,7 +255,7 @@ test("an undo waits for resume after its own attempts, a permanent error, a wrap
       await flow.step("charge", () => {}, options);
       throw new MuonError("failed_precondition", "Sold out");
     }, how);
-    assert.deepEqual([await world.state(world.run, DAY), world.head().due], ["blocked", undefined]);
+    assert.deepEqual([await world.state(world.run, DAY), world.runRecord().due], ["blocked", undefined]);
   }
 });
 
@@ -285,10 +285,10 @@ test("a run that has undone a step is deleted only by force", async () => {
         status: "failed_precondition",
         detail: expected,
       });
-      assert.equal(world.head().deleting, undefined);
+      assert.equal(world.runRecord().deleting, undefined);
     }
     await world.ask({ action: "delete", id: "1", force: expected !== undefined });
-    assert.equal(world.head(), undefined);
+    assert.equal(world.runRecord(), undefined);
   }
 });
 
@@ -309,7 +309,7 @@ test("so is a run that has replaced such a run, and an old run with a failed chi
   const pack = { method: () => Promise.reject(new MuonError("not_found", "Gone")) };
   await using old = await bank((flow) => flow.call("parcel", "pack"), { options: { pack } });
   await old.clock.advance(HOUR);
-  old.changeHead({ format: 2 });
+  old.changeRunRecord({ format: 2 });
   await assert.rejects(old.first.remove("1"), { detail: /has a child that may have undone/ });
 });
 
@@ -331,7 +331,7 @@ test("once remembers the call of a step whose attempts are days or months apart"
       options: { retention: 5_000 },
     });
     await world.clock.advance(200 * DAY);
-    assert.deepEqual([world.head(), world.booked()], [undefined, ["charge"]]);
+    assert.deepEqual([world.runRecord(), world.booked()], [undefined, ["charge"]]);
     await world.clock.advance(100 * DAY);
     assert.deepEqual(world.memory.list("muon.once/"), []);
   }
@@ -411,7 +411,7 @@ test("a parent counts as undone if its retry would be refused for a child", asyn
     ]
   ) {
     await using world = await bank(method, { options });
-    assert.deepEqual([await world.state(world.run, HOUR), world.head().hasUndone], ["failed", expected]);
+    assert.deepEqual([await world.state(world.run, HOUR), world.runRecord().hasUndone], ["failed", expected]);
     assert.equal(await world.first.retry("1").catch(() => true), expected);
   }
 });

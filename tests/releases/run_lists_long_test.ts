@@ -39,7 +39,7 @@ async function currentNode(kv) {
   const service = createService({ ...inMemory(), log: SILENT, settings: { kv } }).handle(orders);
   await service.start();
   const scheduler = service.use(definitionOf(FailingOrders).jobs[0].scheduler);
-  const { parts: { runs }, worker: { index } } = await scheduler.engineOf("orders");
+  const { dependencies: { runs }, worker: { index } } = await scheduler.engineOf("orders");
   const inspector = await scheduler.inspectorOf("orders");
   const ask = (request) => joinResponseMessages(inspector.respond(JSON.parse(JSON.stringify(request))));
   const heads = async () =>

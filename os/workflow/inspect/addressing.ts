@@ -23,7 +23,7 @@ const MAX_SCANNED_RUNS = 2_000;
 
 /** Returns the account fields of a run, for lists and details. */
 export function accountFieldsOf(
-  { id, head: { account } }: { readonly id: string; readonly head: Pick<RunRecord, "account"> },
+  { id, runRecord: { account } }: { readonly id: string; readonly runRecord: Pick<RunRecord, "account"> },
 ): RunAccount {
   return { ...account !== undefined && { account }, ...isAccountScopedId(id) && { isOwned: true } };
 }
@@ -41,13 +41,13 @@ export async function resolveStoredRunId(
   account: string | undefined,
 ): Promise<string> {
   const isMatch = async (stored: StoredRunRecord | undefined): Promise<boolean> =>
-    stored !== undefined && !stored.head.deleting &&
+    stored !== undefined && !stored.runRecord.deleting &&
     (account === undefined || await readStarterAccount(runs, stored) === account);
   if (account !== undefined && !isAccountScopedId(id)) {
     const idWithAccount = storedId(id, account);
-    if (await isMatch(await runs.head(idWithAccount))) return idWithAccount;
+    if (await isMatch(await runs.read(idWithAccount))) return idWithAccount;
   }
-  if (await isMatch(await runs.head(id))) return id;
+  if (await isMatch(await runs.read(id))) return id;
   if (account !== undefined) {
     throw new MuonError("not_found", `The account "${account}" has no run "${publicId(id)}"`, {
       id: WORKFLOW_ERROR_ID,
@@ -57,13 +57,13 @@ export async function resolveStoredRunId(
     area: "run",
     prefix: `${id}@`,
     limit: MAX_LISTED_ACCOUNTS,
-    most: MAX_SCANNED_RUNS,
+    maxScanned: MAX_SCANNED_RUNS,
     keep: (stored) => publicId(stored.id) === id,
   });
   // Return the id unchanged: the operator's action will report that the run does not exist.
   if (found.length === 0) return id;
   if (found.length === 1 && next === undefined) return found[0]!.id;
-  const accountsText = found.map(({ head: runRecord }) => JSON.stringify(runRecord.account)).sort().join(
+  const accountsText = found.map(({ runRecord }) => JSON.stringify(runRecord.account)).sort().join(
     ", ",
   );
   const moreText = next === undefined ? "" : ", and maybe others";

@@ -33,8 +33,8 @@ import type {
 import { EMPTY_BULK_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
 import { findRuns, matchesCriteria } from "./search.ts";
 
-/** The maximum number of entries that one request scans: run records (`heads`), or keys of an index. */
-const MAX_SCANNED_ENTRIES = { heads: 10_000, index: 1_000 } as const;
+/** The maximum number of entries that one request scans: run records, or keys of an index. */
+const MAX_SCANNED_ENTRIES = { runRecords: 10_000, index: 1_000 } as const;
 /** The maximum number of runs that one request selects, unless it has a `limit`. */
 const MAX_SELECTED_RUNS = 1_000;
 /** How many runs are changed at a time. */
@@ -65,15 +65,15 @@ export async function selectRuns(
   action: BulkAction,
   { after, limit = MAX_SELECTED_RUNS, ...criteria }: RunFilter,
 ): Promise<RunSelection> {
-  const { runs, system: { clock } } = engine.parts;
+  const { runs, system: { clock } } = engine.dependencies;
   const now = clock.wall();
   const isSelectable = (storedRun: StoredRunRecord): boolean =>
-    IS_APPLICABLE[action](storedRun.head) && matchesCriteria(storedRun, criteria, now);
+    IS_APPLICABLE[action](storedRun.runRecord) && matchesCriteria(storedRun, criteria, now);
   const search = {
     prefix: criteria.prefix,
     after,
     limit,
-    most: MAX_SCANNED_ENTRIES.index,
+    maxScanned: MAX_SCANNED_ENTRIES.index,
     keep: isSelectable,
   };
   const indexGroups = indexGroupsFor(criteria).filter((group) =>
@@ -82,13 +82,13 @@ export async function selectRuns(
   const { found, ...rest } = action === "resume" || criteria.state === "blocked"
     ? await findRuns(runs, { ...search, area: "blocked" })
     : await findRunsInIdOrder(engine, indexGroups, search) ??
-      await findRuns(runs, { ...search, area: "run", most: MAX_SCANNED_ENTRIES.heads });
+      await findRuns(runs, { ...search, area: "run", maxScanned: MAX_SCANNED_ENTRIES.runRecords });
   const isAwaitedByParent = action === "delete"
-    ? await Promise.all(found.map(({ head: runRecord }) => isResultAwaitedByParent(runs, runRecord)))
+    ? await Promise.all(found.map(({ runRecord }) => isResultAwaitedByParent(runs, runRecord)))
     : [];
   const selectedRuns = found.filter((_, position) => !isAwaitedByParent[position]);
   return {
-    runs: selectedRuns.map(({ id, head: runRecord }) => ({
+    runs: selectedRuns.map(({ id, runRecord }) => ({
       id,
       mark: changeMarkOf(runRecord),
       ...action === "cancel" && !runRecord.unclaimed && { hasBegun: true as const },
@@ -122,7 +122,7 @@ export async function changeRuns(
 }
 
 async function changeSelectedRun(
-  { parts: dependencies, worker }: Engine,
+  { dependencies, worker }: Engine,
   action: BulkAction,
   { id, mark, criteria, noEffect, force }: SelectedRun & Pick<OperatorRequest, "noEffect" | "force"> & {
     readonly criteria: RunCriteria;
@@ -132,7 +132,7 @@ async function changeSelectedRun(
     dependencies.runs,
     id,
     (storedRun) =>
-      changeMarkOf(storedRun.head) === mark && IS_APPLICABLE[action](storedRun.head) &&
+      changeMarkOf(storedRun.runRecord) === mark && IS_APPLICABLE[action](storedRun.runRecord) &&
       matchesCriteria(storedRun, criteria, dependencies.system.clock.wall()),
   );
   try {
@@ -160,11 +160,11 @@ async function deleteSelectedRun(
   force: boolean | undefined,
 ): Promise<BulkOutcome> {
   const storedRun = await runs.getExisting(id);
-  if (await isResultAwaitedByParent(runs, storedRun.head)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
+  if (await isResultAwaitedByParent(runs, storedRun.runRecord)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
   if (!force) await checkMayBeDeleted(runs, storedRun, clock.wall());
   // Mark the run as due now, so that another node finishes the deletion if this node dies.
   const markedRun = await runs.replace(storedRun, {
-    ...storedRun.head,
+    ...storedRun.runRecord,
     deleting: true,
     due: Math.floor(clock.wall()),
   });
@@ -197,8 +197,10 @@ class SelectedRunStore extends RunStore {
 
   override async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
     if (id !== this.#id) return await super.getExisting(id, call);
-    const storedRun = await this.head(id, call);
-    if (storedRun !== undefined && !storedRun.head.deleting && this.#isSelected(storedRun)) return storedRun;
+    const storedRun = await this.read(id, call);
+    if (storedRun !== undefined && !storedRun.runRecord.deleting && this.#isSelected(storedRun)) {
+      return storedRun;
+    }
     this.hasChanged = true;
     throw new MuonError("not_found", "The run has changed since it was selected", { id: WORKFLOW_ERROR_ID });
   }

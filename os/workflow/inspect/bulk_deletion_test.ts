@@ -25,7 +25,7 @@ for (const knowsWrites of [true, false]) {
     assert.deepEqual(await ids({ olderThan: 30_000 }), ["a-old", "b-old"]);
     const runs = [...await select(world, { prefix: "a" }), {
       id: "a-blocked",
-      mark: world.head("a-blocked").started,
+      mark: world.runRecord("a-blocked").started,
     }];
     assert.deepEqual(await ask(world, { action: "delete", olderThan: 30_000, runs: runs.slice(0, 2) }), {
       done: 1,
@@ -48,10 +48,10 @@ test("neither a filter nor the retention deletes a child whose parent has still 
   await node.run().start();
   await world.clock.advance(0);
   // A blocked parent is not woken by the end of its child.
-  world.changeHead({ state: "blocked" });
+  world.changeRunRecord({ state: "blocked" });
   await world.clock.advance(10_000);
   assert.deepEqual(await select(world, { workflow: "pack", state: "done" }), []);
-  const runs = [{ id: "p", mark: world.head("p", "pack").ended }];
+  const runs = [{ id: "p", mark: world.runRecord("p", "pack").ended }];
   assert.equal((await ask(world, { workflow: "pack", action: "delete", runs })).skipped, 1);
   await node.run().resume();
   assert.equal(await world.until(node.run().result()), "packed");
@@ -95,11 +95,11 @@ test("a filter leaves a run that changes just before its deletion", async () => 
   await world.clock.advance(0);
   const runs = await select(world, { state: "done" });
   node.around = (perform, { name }) => {
-    if (name === "commit") world.changeHead({ rewrites: 1 });
+    if (name === "commit") world.changeRunRecord({ rewrites: 1 });
     return perform();
   };
   assert.deepEqual(await ask(world, { action: "delete", runs }), { done: 0, skipped: 1, refused: [] });
-  assert.equal(world.facts().length, 2);
+  assert.equal(world.journalEntries().length, 2);
 });
 
 test("the nodes finish a deletion that has failed halfway, whatever the retention is", async () => {

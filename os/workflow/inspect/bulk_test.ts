@@ -30,9 +30,9 @@ test("a run that has failed again, is gone, or no longer fits is skipped", async
   const { runs } = await ask(world, { action: "select", for: "retry", step: "ship" });
   await ask(world, { action: "retry", id: "again" });
   await ask(world, { action: "delete", id: "gone" });
-  world.changeHead({ reason: "The run has failed: no" }, "other");
+  world.changeRunRecord({ reason: "The run has failed: no" }, "other");
   await world.clock.advance(1);
-  assert.equal(world.head("again").state, "failed");
+  assert.equal(world.runRecord("again").state, "failed");
   const retry = () => ask(world, { action: "retry", step: "ship", runs });
   assert.deepEqual(await retry(), { done: 1, skipped: 3, refused: [] });
   assert.deepEqual(await retry(), { done: 0, skipped: 4, refused: [] });
@@ -45,11 +45,11 @@ test("a run that stops fitting just before the commit is not canceled", async ()
   await world.clock.advance(0);
   const { runs } = await ask(world, { action: "select", for: "cancel", state: "blocked" });
   node.around = (perform, { name }) => {
-    if (name === "commit") world.changeHead({ state: "waiting" });
+    if (name === "commit") world.changeRunRecord({ state: "waiting" });
     return perform();
   };
   assert.equal((await ask(world, { action: "cancel", state: "blocked", runs })).skipped, 1);
-  assert.equal(world.head().canceled, undefined);
+  assert.equal(world.runRecord().canceled, undefined);
 });
 
 test("a store that is away fails the request, and is no refusal of the runs", async () => {
@@ -77,7 +77,7 @@ test("missing keys of failed runs are added, and stale keys are removed", async 
     key: key("failed", "gone"),
     value: encode(1),
   }]);
-  world.changeHead({ state: "done" }, "reused");
+  world.changeRunRecord({ state: "done" }, "reused");
   const { runs } = await ask(world, { action: "list", state: "failed" });
   assert.deepEqual(runs.map(({ id }) => id), ["missing", "whole"]);
   assert.equal((await count(world)).failed, 2);
@@ -87,7 +87,7 @@ test("missing keys of failed runs are added, and stale keys are removed", async 
 test("among many runs, the search takes several requests, and is not repeated", async () => {
   await using world = new WorkflowWorld();
   const node = await failedRuns(world, ["y", "z"]);
-  const value = encode({ ...world.head("z"), state: "done" });
+  const value = encode({ ...world.runRecord("z"), state: "done" });
   for (let n = 0; n < 5_100; n++) world.memory.commit([{ key: key("run", n), value }]);
   const forget = (id) => world.memory.commit([{ key: key("failed", id), value: null }]);
   forget("z");

@@ -43,7 +43,7 @@ const DELIBERATE_STATUSES: ReadonlySet<unknown> = new Set<Status>([
 const MAX_COMPARED_LENGTH = 200;
 
 /** Returns the step and the error that made a run fail or block, as parsed from its `reason`. */
-export function failureCauseOf({ id, head: runRecord }: StoredRunRecord): FailureCause {
+export function failureCauseOf({ id, runRecord }: StoredRunRecord): FailureCause {
   const { step, status, isDeclared, errorAt } = reasonFieldsOf(runRecord);
   const error = maskRunId(
     (runRecord.reason ?? "").slice(errorAt, errorAt + MAX_COMPARED_LENGTH * 2),

@@ -4,7 +4,7 @@ import { errorPatternOf, failureCauseOf, failureGroupIdOf, isFault, isInStep } f
 import { countFailures } from "./failure_groups.ts";
 import { sumOfOutcomes } from "./outcomes.ts";
 
-const cause = (reason, id = "ada") => failureCauseOf({ id, head: { reason } });
+const cause = (reason, id = "ada") => failureCauseOf({ id, runRecord: { reason } });
 const failedIn = (step, error, id) =>
   cause(`The run has failed in the step ${JSON.stringify(step)}: ${error}`, id);
 

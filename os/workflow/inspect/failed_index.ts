@@ -16,10 +16,10 @@ import { type FailureGroup, type FailurePage, PAGE_SIZE, type RunFilter } from "
 import { findRuns } from "./search.ts";
 
 /**
- * The limits of one slice of the search for unindexed runs: how many run records it reads (`heads`), and how many
+ * The limits of one slice of the search for unindexed runs: how many run records it reads, and how many
  * failed runs it checks against the index.
  */
-const SEARCH_SLICE_LIMITS = { heads: 5_000, failed: 1_000 } as const;
+const SEARCH_SLICE_LIMITS = { runRecords: 5_000, failed: 1_000 } as const;
 /** How many index keys one commit repairs. Each key takes two of the commit's steps. */
 const REPAIR_BATCH_SIZE = 50;
 const DAY = 86_400_000;
@@ -63,13 +63,13 @@ export class FailedRunIndex {
       const cleanupSteps: KvStep[] = [];
       await Promise.all(
         ids.slice(offset, offset + REPAIR_BATCH_SIZE).map(async (id) => {
-          const storedRun = await runs.head(id);
-          if (storedRun?.head.state !== "failed") {
+          const storedRun = await runs.read(id);
+          if (storedRun?.runRecord.state !== "failed") {
             cleanupSteps.push(runs.unchangedStep(storedRun ?? { id, revision: 0 }), {
               key: runs.keys.of("failed", id),
               value: null,
             });
-          } else if (!storedRun.head.deleting) groups.push(singleRunGroupOf(storedRun, recentFrom));
+          } else if (!storedRun.runRecord.deleting) groups.push(singleRunGroupOf(storedRun, recentFrom));
         }),
       );
       // Ignore a conflict: the next count removes the stale keys.
@@ -85,8 +85,8 @@ export class FailedRunIndex {
       area: "run",
       after: searchCursor,
       limit: SEARCH_SLICE_LIMITS.failed,
-      most: SEARCH_SLICE_LIMITS.heads,
-      keep: ({ head: runRecord }) => runRecord.state === "failed",
+      maxScanned: SEARCH_SLICE_LIMITS.runRecords,
+      keep: ({ runRecord }) => runRecord.state === "failed",
     });
     // Stale keys may push an existing key out of this range. That key is then written again, which does no harm.
     const range = {
@@ -111,7 +111,7 @@ export class FailedRunIndex {
     const { runs } = this.#dependencies;
     const steps = failed.flatMap((storedRun): KvStep[] => [
       runs.unchangedStep(storedRun),
-      { key: runs.keys.of("failed", storedRun.id), value: runIndexValueOf(storedRun.head) },
+      { key: runs.keys.of("failed", storedRun.id), value: runIndexValueOf(storedRun.runRecord) },
     ]);
     return await runs.commit(steps) !== undefined;
   }
@@ -119,7 +119,7 @@ export class FailedRunIndex {
 
 function singleRunGroupOf(storedRun: StoredRunRecord, recentFrom: number): FailureGroup {
   const cause = failureCauseOf(storedRun);
-  const endedAt = storedRun.head.ended!;
+  const endedAt = storedRun.runRecord.ended!;
   return {
     group: failureGroupIdOf(cause),
     step: cause.step && stepPatternOf(cause.step),
@@ -128,7 +128,7 @@ function singleRunGroupOf(storedRun: StoredRunRecord, recentFrom: number): Failu
     recent: endedAt >= recentFrom ? 1 : 0,
     latest: endedAt,
     isFault: isFault(cause),
-    ...storedRun.head.hasUndone && { hasUndone: true },
-    ...storedRun.head.parent && { parent: storedRun.head.parent.workflow },
+    ...storedRun.runRecord.hasUndone && { hasUndone: true },
+    ...storedRun.runRecord.parent && { parent: storedRun.runRecord.parent.workflow },
   };
 }

@@ -43,11 +43,11 @@ export function indexGroupsFor({ state, step, group, olderThan }: RunCriteria): 
  * id.
  */
 export async function findLatestRuns(
-  { parts: { runs }, worker: { index } }: Engine,
+  { dependencies: { runs }, worker: { index } }: Engine,
   groups: readonly RunIndexGroup[],
   search: RunSearch,
 ): Promise<RunSearchResult> {
-  const { prefix, after, limit, most: maxScanned, keep } = search;
+  const { prefix, after, limit, maxScanned, keep } = search;
   const [, startTimeText, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
   if (after !== undefined && id === undefined) {
     throw invalidRequestError(
@@ -67,7 +67,7 @@ export async function findLatestRuns(
       prefix,
       after: scanCursor,
       limit: Infinity,
-      most: scanLimit,
+      maxScanned: scanLimit,
       keep,
     });
     const rankedRuns = found.map((stored) => ({ stored, rank: rankOfRun("latest", stored) })).filter((
@@ -90,7 +90,7 @@ export async function findLatestRuns(
  * no work.
  */
 export async function findRunsInIdOrder(
-  { parts: { runs }, worker: { index } }: Engine,
+  { dependencies: { runs }, worker: { index } }: Engine,
   groups: readonly RunIndexGroup[],
   search: RunSearch,
 ): Promise<RunSearchResult | undefined> {
@@ -105,7 +105,7 @@ export async function findRunsInIdOrder(
  */
 async function findInIndex(
   runs: RunStore,
-  { order, groups, prefix = "", afterRank, limit, most: maxScanned, keep }: RunSearch & {
+  { order, groups, prefix = "", afterRank, limit, maxScanned, keep }: RunSearch & {
     readonly order: RunIndexOrder;
     readonly groups: readonly RunIndexGroup[];
     readonly afterRank: string | undefined;
@@ -143,13 +143,13 @@ async function findInIndex(
       mayBeDense: order === "state" && searchedCount > 0,
     });
     const staleEntries = page.filter(({ started: startedAt }, position) =>
-      records[position]?.head.started !== startedAt
+      records[position]?.runRecord.started !== startedAt
     );
     // Ignore a failure to remove stale keys. They do no harm, so a store that refuses writes must not fail the listing.
     await removeStaleIndexKeys(runs, staleEntries).catch(() => {});
     for (const [position, stored] of records.entries()) {
       if (
-        stored !== undefined && !stored.head.deleting && rankOfRun(order, stored) === ranks[position] &&
+        stored !== undefined && !stored.runRecord.deleting && rankOfRun(order, stored) === ranks[position] &&
         keep(stored)
       ) {
         if (foundRuns.length === limit) return { found: foundRuns, next: cursorOf(order, lastRank!) };
@@ -179,12 +179,12 @@ async function readRunRecords(
   return await Promise.all(ids.map((id) => {
     const entry = entriesById.get(id);
     return entry === undefined
-      ? runs.head(id)
-      : { id, head: decodeRunRecord(entry.value), revision: entry.revision };
+      ? runs.read(id)
+      : { id, runRecord: decodeRunRecord(entry.value), revision: entry.revision };
   }));
 }
 
-function rankOfRun(order: RunIndexOrder, { id, head: { started } }: StoredRunRecord): string {
+function rankOfRun(order: RunIndexOrder, { id, runRecord: { started } }: StoredRunRecord): string {
   return indexRankOf(order, { id, started });
 }
 

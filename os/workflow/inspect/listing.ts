@@ -49,11 +49,11 @@ export async function listRuns(
   { limit = PAGE_SIZE.usual, after, latest, ...criteria }: RunFilter,
   failedIndex: FailedRunIndex,
 ): Promise<RunPage> {
-  const { runs, system: { clock } } = engine.parts;
+  const { runs, system: { clock } } = engine.dependencies;
   const { state, prefix } = criteria;
   const now = clock.wall();
   const isMatch = (stored: StoredRunRecord): boolean => matchesCriteria(stored, criteria, now);
-  const search = { prefix, after, limit, most: MAX_SCANNED_RUNS, keep: isMatch };
+  const search = { prefix, after, limit, maxScanned: MAX_SCANNED_RUNS, keep: isMatch };
   const findMatchingRuns = async (): Promise<RunSearchResult> => {
     if (latest) return await findLatestRuns(engine, indexGroupsFor(criteria), search);
     if (state === "blocked") return await findRuns(runs, { ...search, area: state });
@@ -72,7 +72,7 @@ function toListedRun(stored: StoredRunRecord, now: number): ListedRun {
   return {
     ...status,
     ...accountFieldsOf(stored),
-    ...isQueued(stored.head, now) && { queued: true },
+    ...isQueued(stored.runRecord, now) && { queued: true },
     open: status.open.slice(0, MAX_LISTED_TASKS),
   };
 }
@@ -82,15 +82,14 @@ function toListedRun(stored: StoredRunRecord, now: number): ListedRun {
  * their own index.
  */
 export async function listRetryingRuns(engine: Engine): Promise<ListedRun[]> {
-  const { runs, system: { clock } } = engine.parts;
+  const { runs, system: { clock } } = engine.dependencies;
   const dueKeys = await runs.list(runs.keys.of("due"), { limit: MAX_RETRYING_RUNS });
   const records = await readRunRecords(runs, dueKeys.filter(({ value }) => !isMarkedAsEnded(value)));
   const mayHideLiveRuns = dueKeys.length === MAX_RETRYING_RUNS &&
     records.filter(isLive).length < dueKeys.length;
   return mergeLiveRuns(records, mayHideLiveRuns ? await firstLiveRuns(engine, MAX_COUNTED_RUNS) : [])
-    .filter(({ head: runRecord }) => isAwaitingRetry(runRecord)).map((stored) =>
-      toListedRun(stored, clock.wall())
-    ).sort((a, b) => a.started - b.started)
+    .filter(({ runRecord }) => isAwaitingRetry(runRecord)).map((stored) => toListedRun(stored, clock.wall()))
+    .sort((a, b) => a.started - b.started)
     .slice(0, MAX_RETRYING_RUNS);
 }
 
@@ -102,7 +101,7 @@ async function readRunRecords(
   for (let offset = 0; offset < keys.length; offset += READ_CONCURRENCY) {
     records.push(
       ...await Promise.all(
-        keys.slice(offset, offset + READ_CONCURRENCY).map(({ key }) => runs.head(idOfKey(key))),
+        keys.slice(offset, offset + READ_CONCURRENCY).map(({ key }) => runs.read(idOfKey(key))),
       ),
     );
   }
@@ -110,7 +109,7 @@ async function readRunRecords(
 }
 
 function isLive(stored: StoredRunRecord | undefined): stored is StoredRunRecord {
-  return stored !== undefined && stored.head.ended === undefined;
+  return stored !== undefined && stored.runRecord.ended === undefined;
 }
 
 /**
@@ -118,7 +117,7 @@ function isLive(stored: StoredRunRecord | undefined): stored is StoredRunRecord 
  * keys and hide the live runs after them.
  */
 async function firstLiveRuns(engine: Engine, limit: number): Promise<readonly StoredRunRecord[]> {
-  return (await findRunsInIdOrder(engine, ["live"], { limit, most: limit, keep: isLive }))?.found ?? [];
+  return (await findRunsInIdOrder(engine, ["live"], { limit, maxScanned: limit, keep: isLive }))?.found ?? [];
 }
 
 function mergeLiveRuns(
@@ -161,10 +160,10 @@ export async function workflowSummaryOf(
   engine: Engine,
   maxRecordReads: number = MAX_COUNTED_RUNS,
 ): Promise<WorkflowSummary> {
-  const { runs, pause, workflow: { settings: { version } } } = engine.parts;
+  const { runs, pause, workflow: { settings: { version } } } = engine.dependencies;
   const [{ isPaused, since }, backlog, dueKeys] = await Promise.all([
     pause.read(),
-    backlogOf(engine.parts),
+    backlogOf(engine.dependencies),
     runs.list(runs.keys.of("due"), { limit: MAX_COUNTED_RUNS }),
   ]);
   const higherVersionKeys = dueKeys.filter(({ value }) =>
@@ -176,7 +175,7 @@ export async function workflowSummaryOf(
     dueKeys.length === MAX_COUNTED_RUNS ? await firstLiveRuns(engine, maxRecordReads) : [],
   );
   const newerRunCount =
-    liveRuns.filter(({ head: runRecord }) => runRecord.version > version && runRecord.due !== undefined)
+    liveRuns.filter(({ runRecord }) => runRecord.version > version && runRecord.due !== undefined)
       .length;
   return {
     version,

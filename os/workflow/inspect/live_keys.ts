@@ -10,8 +10,8 @@ import { findUnmarkedEndedRuns } from "../run/due_runs.ts";
 import { isMarkedAsEnded } from "../store/run_record.ts";
 import type { RunStore } from "../store/run_store.ts";
 
-/** The maximum number of index keys, and of run records (`heads`), that are read at a time. */
-const READ_BATCH_SIZE = { keys: 1_000, heads: 100 } as const;
+/** The maximum number of index keys, and of run records, that are read at a time. */
+const READ_BATCH_SIZE = { keys: 1_000, runRecords: 100 } as const;
 
 /** Options of {@link liveDueKeys}. */
 export interface LiveKeysOptions {
@@ -50,9 +50,9 @@ export async function liveDueKeys(
     for (
       let offset = 0;
       offset < possiblyLive.length && liveKeys.length < limit;
-      offset += READ_BATCH_SIZE.heads
+      offset += READ_BATCH_SIZE.runRecords
     ) {
-      const batch = possiblyLive.slice(offset, offset + READ_BATCH_SIZE.heads);
+      const batch = possiblyLive.slice(offset, offset + READ_BATCH_SIZE.runRecords);
       const endedEntries = await findUnmarkedEndedRuns(
         runs,
         batch.slice(0, Math.max(0, mostRead - readCount)),

@@ -35,10 +35,10 @@ import { timeLineOf, withClosedPauses } from "./time_line.ts";
 /** The maximum number of tasks on a run's timeline, in addition to the tasks that are open. */
 const MAX_TIMELINE_TASKS = 200;
 /**
- * The size of one message of an exported journal. A message is full after this many journal entries (`facts`) or bytes
+ * The size of one message of an exported journal. A message is full after this many journal entries or bytes
  * of values.
  */
-const EXPORT_MESSAGE_LIMITS = { facts: 100, bytes: 128 * 1_024 } as const;
+const EXPORT_MESSAGE_LIMITS = { entryCount: 100, bytes: 128 * 1_024 } as const;
 
 /**
  * The index of failed runs of each engine. It is cached here because its search continues over several requests, and
@@ -48,11 +48,12 @@ const failedIndexes = new WeakMap<Engine, FailedRunIndex>();
 
 /** Returns the inspector of a workflow. */
 export function inspectorOf(engine: Engine): WorkflowInspector {
-  const failedIndex = failedIndexes.get(engine) ?? new FailedRunIndex(engine.parts, engine.worker.index);
+  const failedIndex = failedIndexes.get(engine) ??
+    new FailedRunIndex(engine.dependencies, engine.worker.index);
   failedIndexes.set(engine, failedIndex);
   return {
-    ended: engine.parts.endNotifier.counts,
-    backlog: () => backlogOf(engine.parts),
+    ended: engine.dependencies.endNotifier.counts,
+    backlog: () => backlogOf(engine.dependencies),
     respond: (request) => respond(engine, failedIndex, request),
   };
 }
@@ -67,7 +68,7 @@ async function* respond(
   failedIndex: FailedRunIndex,
   request: unknown,
 ): AsyncIterable<unknown> {
-  const { parts: dependencies } = engine;
+  const { dependencies } = engine;
   if (Object(request).action === REREAD) {
     return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
   }
@@ -111,7 +112,7 @@ async function* respond(
 }
 
 async function changePause(
-  { parts: { pause, log }, worker }: Engine,
+  { dependencies: { pause, log }, worker }: Engine,
   isPaused: boolean,
 ): Promise<PauseState> {
   const state = await pause.set(isPaused);
@@ -121,7 +122,7 @@ async function changePause(
 }
 
 async function changeRun(
-  { parts: { runs, log, pause, workflow: { service } }, operations }: Engine,
+  { dependencies: { runs, log, pause, workflow: { service } }, operations }: Engine,
   action: BulkAction | "resumeWithNewKey",
   run: Pick<OperatorRequest, "force"> & { readonly id: string },
 ): Promise<RunChangeResponse> {
@@ -129,7 +130,7 @@ async function changeRun(
   if (action === "resume") {
     // Refuse to resume a run that is not blocked. The operation would do nothing, and the operator might think that it
     // has ended a wait.
-    const { state } = (await runs.getExisting(id)).head;
+    const { state } = (await runs.getExisting(id)).runRecord;
     if (state !== "blocked") {
       throw new MuonError(
         "failed_precondition",
@@ -152,20 +153,20 @@ function pauseFieldOf({ isPaused, since }: PauseState): Pick<RunDetails, "paused
 }
 
 async function detailsOf(
-  { parts: { runs, pause, system }, worker }: Engine,
+  { dependencies: { runs, pause, system }, worker }: Engine,
   id: string,
 ): Promise<RunDetails> {
   const storedRun = await runs.getExisting(id);
-  const { head: runRecord } = storedRun;
+  const { runRecord } = storedRun;
   const openTasksInMemory = worker.slots?.executionOf(storedRun)?.openTasks();
   const openTasks = openTasksInMemory ?? runRecord.open ?? [];
-  const { facts, damage } = await runs.journal(id, runRecord);
-  const [start] = facts;
+  const { journalEntries, damage } = await runs.journal(id, runRecord);
+  const [start] = journalEntries;
   // The list of open tasks is reliable only if this node executes the run, or the run is waiting. In other states, the
   // list in the run record may be older than the journal.
   const isOpenListComplete = (openTasksInMemory !== undefined || runRecord.state === "waiting") &&
     openTasks.length < MAX_LISTED_OPEN_TASKS;
-  const timeLine = timeLineOf(facts, openTasks, { isIdle: runRecord.owner === undefined });
+  const timeLine = timeLineOf(journalEntries, openTasks, { isIdle: runRecord.owner === undefined });
   const allTasks = isOpenListComplete ? withClosedPauses(timeLine, openTasks) : timeLine;
   const openNames = new Set(openTasks.map(({ name }) => name));
   const tasks = allTasks.filter(({ name }, index) =>
@@ -178,15 +179,15 @@ async function detailsOf(
   return {
     ...statusOf({
       ...storedRun,
-      head: { ...runRecord, open: openTasks, reason: runRecord.reason ?? damage },
+      runRecord: { ...runRecord, open: openTasks, reason: runRecord.reason ?? damage },
     }),
-    ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, storedRun) } }),
+    ...accountFieldsOf({ id, runRecord: { account: await readStarterAccount(runs, storedRun) } }),
     now: Math.floor(system.clock.wall()),
     ...isQueued(runRecord, system.clock.wall()) && { queued: true },
     ...runRecord.ended === undefined && pauseFieldOf(await pause.read()),
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,
-    ...stepAwaitingOperator(runRecord, facts) && { takesNoEffect: true },
+    ...stepAwaitingOperator(runRecord, journalEntries) && { takesNoEffect: true },
     ...runRecord.hasUndone && { hasUndone: true },
     parent: runRecord.parent && {
       workflow: runRecord.parent.workflow,
@@ -200,12 +201,12 @@ async function detailsOf(
 }
 
 async function* exportJournalInChunks(
-  { parts: { runs, workflow } }: Engine,
+  { dependencies: { runs, workflow } }: Engine,
   id: string,
 ): AsyncIterable<ExportedJournal> {
-  const { head: runRecord } = await runs.getExisting(id);
+  const { runRecord } = await runs.getExisting(id);
   const { version, begun } = runRecord;
-  const { facts, damage } = await runs.journal(id, runRecord);
+  const { journalEntries, damage } = await runs.journal(id, runRecord);
   // Refuse to export a damaged journal. A replay of only its first entries would pass, and prove nothing.
   if (damage !== undefined) throw new MuonError("data_loss", damage, { id: WORKFLOW_ERROR_ID });
   const run = {
@@ -217,8 +218,8 @@ async function* exportJournalInChunks(
   };
   let chunk: JournalEntry[] = [];
   let bytes = 0;
-  for (const journalEntry of facts) {
-    if (chunk.length === EXPORT_MESSAGE_LIMITS.facts || bytes >= EXPORT_MESSAGE_LIMITS.bytes) {
+  for (const journalEntry of journalEntries) {
+    if (chunk.length === EXPORT_MESSAGE_LIMITS.entryCount || bytes >= EXPORT_MESSAGE_LIMITS.bytes) {
       yield exportJournal(run, chunk);
       chunk = [];
       bytes = 0;

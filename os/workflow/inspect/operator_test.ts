@@ -51,7 +51,7 @@ test("runs are found by the beginning of their id and by state, in pages", async
   const { run } = await world.node(sleeps);
   for (const id of ["a/1", "a/2", "a/3", "a%", "b", "c"]) await run(id).start(id === "a/2" || id === "b");
   await world.clock.advance(0);
-  world.changeHead({ deleting: true }, "c");
+  world.changeRunRecord({ deleting: true }, "c");
   const list = async (filter) => {
     const { runs, next } = await ask(world, { action: "list", ...filter });
     return [runs.map(({ id }) => id).join(" "), next];
@@ -61,7 +61,7 @@ test("runs are found by the beginning of their id and by state, in pages", async
   assert.deepEqual(await list({ state: "waiting" }), ["a% a/1 a/3", undefined]);
   assert.deepEqual(await list({ state: "blocked", after: "a/2" }), ["b", undefined]);
 
-  const value = encode({ ...world.head("b"), state: "done" });
+  const value = encode({ ...world.runRecord("b"), state: "done" });
   for (let n = 1_000; n < 3_500; n++) world.memory.commit([{ key: `muon.flow/run/shop/order/${n}`, value }]);
   assert.deepEqual(await list({ state: "waiting" }), ["", "2999"]);
   assert.deepEqual(await list({ state: "waiting", after: "2999" }), ["a% a/1 a/3", undefined]);
@@ -120,7 +120,7 @@ test("metrics count results, blocked runs and the wait of a due run, with two re
   const node = await world.node(sleeps);
   await node.run("good").start();
   await node.run("bad").start(true);
-  await world.clock.advance(world.head("left").due + MINUTE - world.clock.wall());
+  await world.clock.advance(world.runRecord("left").due + MINUTE - world.clock.wall());
   const scrape = async () =>
     (await node.service.metrics()).match(/(?<=^muon_workflow_).*/gm).map((line) =>
       line.replace(/service="shop",workflow="order",?/, "")

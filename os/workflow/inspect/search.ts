@@ -12,10 +12,10 @@ import { failureCauseOf, failureGroupIdOf, isInStep } from "./causes.ts";
 import type { RunCriteria } from "./messages.ts";
 
 /**
- * How many run records (`heads`) or index keys are read at a time. Each index key needs a further read for its run
+ * How many run records or index keys are read at a time. Each index key needs a further read for its run
  * record.
  */
-const READ_BATCH_SIZE = { heads: 500, index: 100 } as const;
+const READ_BATCH_SIZE = { runRecords: 500, index: 100 } as const;
 
 /** Where to search, and for what. */
 export interface RunSearchOptions {
@@ -28,7 +28,7 @@ export interface RunSearchOptions {
   /** The maximum number of runs to return. */
   readonly limit: number;
   /** The maximum number of store entries to scan. */
-  readonly most: number;
+  readonly maxScanned: number;
   /** Whether a run matches the search. Runs that are being deleted are never returned. */
   keep(stored: StoredRunRecord): boolean;
 }
@@ -44,9 +44,9 @@ export interface RunSearchResult {
 /** Returns runs in the order of their stored ids. */
 export async function findRuns(
   runs: RunStore,
-  { area, prefix, after, limit, most: maxScanned, keep }: RunSearchOptions,
+  { area, prefix, after, limit, maxScanned, keep }: RunSearchOptions,
 ): Promise<RunSearchResult> {
-  const batchSize = area === "run" ? READ_BATCH_SIZE.heads : READ_BATCH_SIZE.index;
+  const batchSize = area === "run" ? READ_BATCH_SIZE.runRecords : READ_BATCH_SIZE.index;
   const foundRuns: StoredRunRecord[] = [];
   let lastId = after;
   for (let searchedCount = 0; searchedCount < maxScanned; searchedCount += batchSize) {
@@ -55,12 +55,12 @@ export async function findRuns(
     const records = await Promise.all(
       entries.map(({ key, value, revision }) =>
         area === "run"
-          ? { id: idOfKey(key), head: decodeRunRecord(value), revision }
-          : runs.head(idOfKey(key))
+          ? { id: idOfKey(key), runRecord: decodeRunRecord(value), revision }
+          : runs.read(idOfKey(key))
       ),
     );
     for (const [index, stored] of records.entries()) {
-      if (stored !== undefined && !stored.head.deleting && keep(stored)) {
+      if (stored !== undefined && !stored.runRecord.deleting && keep(stored)) {
         if (foundRuns.length === limit) return { found: foundRuns, next: lastId };
         foundRuns.push(stored);
       }
@@ -77,7 +77,7 @@ export function matchesCriteria(
   { prefix, state, account, step, group, olderThan }: RunCriteria,
   now: number,
 ): boolean {
-  const { id, head: runRecord } = stored;
+  const { id, runRecord } = stored;
   if (state !== undefined && state !== (isQueued(runRecord, now) ? "queued" : runRecord.state)) return false;
   // Treat a negative age as 0, because the clock of the node that ended the run may be ahead.
   if (

@@ -20,12 +20,12 @@ const MAX_LISTED_FAILURES = 20;
  * @param options `isIdle` means that no node works on the run, so a task without a journal entry is not under way.
  */
 export function timeLineOf(
-  facts: readonly JournalEntry[],
+  journalEntries: readonly JournalEntry[],
   openTasks: readonly OpenTask[] = [],
   { isIdle = false }: { readonly isIdle?: boolean } = {},
 ): TimedTask[] {
   const tasksByKey = new Map<string, TimedTask>();
-  for (const journalEntry of facts) {
+  for (const journalEntry of journalEntries) {
     if ("name" in journalEntry) {
       tasksByKey.set(
         taskKeyOf(journalEntry),
@@ -38,7 +38,7 @@ export function timeLineOf(
       }
     }
   }
-  const began = facts.at(-1)?.time;
+  const began = journalEntries.at(-1)?.time;
   for (const task of openTasks) {
     const recordedTask = tasksByKey.get(taskKeyOf(task));
     if (recordedTask?.outcome === "open") tasksByKey.set(taskKeyOf(task), { ...task, ...recordedTask });

@@ -93,13 +93,13 @@ async function locateRunOfAccount(
 ): Promise<LocatedRun> {
   const idWithAccount = storedId(id, account);
   const [runWithAccount, runWithPlainId] = await Promise.all([
-    runs.head(idWithAccount, call),
-    runs.head(id, call),
+    runs.read(idWithAccount, call),
+    runs.read(id, call),
   ]);
   // A run that was started before `perAccount` was set is stored under its plain id, and still belongs to the account
   // that started it.
   const usesPlainId = runWithAccount === undefined && runWithPlainId !== undefined &&
-    !runWithPlainId.head.deleting &&
+    !runWithPlainId.runRecord.deleting &&
     await readStarterAccount(runs, runWithPlainId, call) === account;
   return { id: usesPlainId ? id : idWithAccount, account };
 }
@@ -110,14 +110,14 @@ export async function readStarterAccount(
   run: StoredRunRecord,
   call?: WorkflowStoreCall,
 ): Promise<string | undefined> {
-  if (run.head.account !== undefined) return run.head.account;
+  if (run.runRecord.account !== undefined) return run.runRecord.account;
   const start = await readStartEntry(runs, run, call);
   return start && accountOfStartEntry(start);
 }
 
 /** Returns the issuer of the account that started a run; `undefined` if there is no such run, or it has not recorded one. */
 async function readStarterIssuer(runs: RunStore, id: string, call: RunCall): Promise<unknown> {
-  const run = await runs.head(id, call);
+  const run = await runs.read(id, call);
   const start = run && await readStartEntry(runs, run, call);
   return start?.account === undefined
     ? new Map(start?.metadata).get(ACCOUNT_ISSUER)
@@ -126,10 +126,10 @@ async function readStarterIssuer(runs: RunStore, id: string, call: RunCall): Pro
 
 async function readStartEntry(
   runs: RunStore,
-  { id, head }: StoredRunRecord,
+  { id, runRecord }: StoredRunRecord,
   call: WorkflowStoreCall | undefined,
 ): Promise<JournalStartEntry | undefined> {
-  const entry = await runs.get(runs.keys.log(id, head.firstEntry ?? 0), call);
+  const entry = await runs.get(runs.keys.log(id, runRecord.firstEntry ?? 0), call);
   const [start] = decode<readonly JournalEntry[] | undefined>(entry?.value) ?? [];
   return start?.kind === "start" ? start : undefined;
 }

@@ -112,7 +112,7 @@ describe("with perAccount", () => {
     const [ada, bob] = [await login(before, "ada"), await login(before, "bob")];
     for (const id of ["1", "2"]) await before.run(id).start(undefined, ada);
     await before.stop();
-    world.changeHead({ account: undefined }, "2");
+    world.changeRunRecord({ account: undefined }, "2");
     const { run } = await world.node(report, OWNED);
     for (const id of ["1", "2"]) {
       assert.deepEqual(await attempts(run(id), bob), ["not_found"]);
@@ -149,7 +149,7 @@ describe("with perAccount", () => {
     assert.deepEqual(await attempts(without.run("1", { account: "ada" }), bob), ["invalid_argument"]);
     await without.run().start(undefined, bob);
     await node.run().send("go", undefined, ada);
-    assert.deepEqual([await node.run().result(ada), world.head(storedId("1", "ada")).format], [
+    assert.deepEqual([await node.run().result(ada), world.runRecord(storedId("1", "ada")).format], [
       "1 of ada",
       3,
     ]);
@@ -182,7 +182,7 @@ describe("with perAccount", () => {
     });
     await node.run().start(undefined, await login(node, "ada"));
     await world.clock.advance(0);
-    assert.equal(world.head("r", "pack").account, "ada");
+    assert.equal(world.runRecord("r", "pack").account, "ada");
   });
 
   test("retry() reaches the run of an account only if it names that account", async () => {

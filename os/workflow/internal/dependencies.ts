@@ -45,7 +45,7 @@ export interface EngineDependencies {
 /** The engine of another workflow of the same service, as far as a parent and its child need it. */
 export interface SiblingEngine {
   /** The dependencies of that engine. */
-  readonly parts: EngineDependencies;
+  readonly dependencies: EngineDependencies;
   /**
    * The worker of that engine. It is notified of the changes that another workflow commits, so that a run need not wait
    * for the next poll.

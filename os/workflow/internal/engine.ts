@@ -22,7 +22,7 @@ import { checkAbilities, RunStore } from "../store/run_store.ts";
 /** The engine that runs one workflow on one node. */
 export interface Engine {
   /** The dependencies that all components of the engine share. */
-  readonly parts: EngineDependencies;
+  readonly dependencies: EngineDependencies;
   /** Executes the runs that are due. */
   readonly worker: WorkflowWorker;
   /** Serves the callers' operations, such as `start` and `cancel`. */
@@ -53,7 +53,7 @@ export function createEngine(
     nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
   };
   const worker = new WorkflowWorker(dependencies);
-  return { parts: dependencies, worker, operations: new WorkflowOperations(dependencies, worker) };
+  return { dependencies, worker, operations: new WorkflowOperations(dependencies, worker) };
 }
 
 /**

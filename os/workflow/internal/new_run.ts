@@ -35,8 +35,8 @@ export interface NewRun
 
 /** The contents of the commit that creates a run. `steps` does not include the steps that write the run record. */
 interface NewRunCommit {
-  readonly head: RunRecord;
-  readonly facts: readonly JournalStartEntry[];
+  readonly runRecord: RunRecord;
+  readonly journalEntries: readonly JournalStartEntry[];
   readonly entry: Uint8Array;
   readonly steps: readonly KvStep[];
 }
@@ -86,8 +86,8 @@ export async function prepareNewRun(
   const journalEntries = [{ ...run.startEntry, time, isStrict: true } as const];
   const entry = runs.appending(id, 0, journalEntries);
   return {
-    head: runRecord,
-    facts: journalEntries,
+    runRecord,
+    journalEntries,
     entry: entry.value,
     steps: [entry, ...limiterEntry?.steps ?? []],
   };

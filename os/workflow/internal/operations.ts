@@ -62,7 +62,7 @@ export interface SendRequest extends RunRequest {
 
 /** A new run record, and further steps to commit with it. */
 interface RunChange {
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   readonly steps?: readonly KvStep[];
 }
 
@@ -103,8 +103,8 @@ export class WorkflowOperations {
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
     const { runs } = this.#dependencies;
     const { id, subject } = await locateRun(this.#dependencies, request.id, ctx);
-    const storedRun = await runs.head(id, ctx);
-    return storedRun === undefined || storedRun.head.deleting
+    const storedRun = await runs.read(id, ctx);
+    return storedRun === undefined || storedRun.runRecord.deleting
       ? undefined
       : subject ?? await readStarterAccount(runs, storedRun, ctx);
   }
@@ -146,7 +146,7 @@ export class WorkflowOperations {
       // Do not wake a run that is waiting for its limit to admit it.
       const shouldWake = runRecord.state === "waiting" && !isWaitingToBegin(runRecord);
       return {
-        head: { ...shouldWake ? wokenRunRecord(runRecord, now) : runRecord, inbox },
+        runRecord: { ...shouldWake ? wokenRunRecord(runRecord, now) : runRecord, inbox },
         steps: [{
           key,
           value: encode({ ...sentSignal, restarts: runRecord.restarts ?? 0 }),
@@ -168,7 +168,7 @@ export class WorkflowOperations {
       // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
       if (!runRecord.unclaimed) {
         return {
-          head: {
+          runRecord: {
             ...runRecord.requeued ? runRecord : wokenRunRecord(runRecord, now),
             canceled: true,
             byParent,
@@ -182,7 +182,7 @@ export class WorkflowOperations {
         retention,
       });
       return {
-        head: { ...endedRecord, canceled: true, byParent },
+        runRecord: { ...endedRecord, canceled: true, byParent },
         steps: [
           runs.appending(id, 1, [{ kind: "end", time: now }]),
           ...await limiters.prepareExit(runRecord),
@@ -190,7 +190,7 @@ export class WorkflowOperations {
         ],
       };
     });
-    if (updatedRun?.head.ended !== undefined) endNotifier.notifyEnded(id, { state: "canceled" });
+    if (updatedRun?.runRecord.ended !== undefined) endNotifier.notifyEnded(id, { state: "canceled" });
     else if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
 
@@ -199,7 +199,7 @@ export class WorkflowOperations {
     await this.#updateRunRecord(id, call, (runRecord, now) => {
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
       return runRecord.state === "blocked"
-        ? { head: { ...wokenRunRecord(runRecord, now), blocks: undefined } }
+        ? { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined } }
         : undefined;
     });
   }
@@ -207,8 +207,8 @@ export class WorkflowOperations {
   /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
   async resumeWithNewKey({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     await this.#updateRunRecord(id, call, async (runRecord, now) => ({
-      head: {
-        ...wokenRunRecord(await withNewKey(this.#dependencies.runs, { id, head: runRecord }), now),
+      runRecord: {
+        ...wokenRunRecord(await withNewKey(this.#dependencies.runs, { id, runRecord }), now),
         blocks: undefined,
       },
     }));
@@ -216,7 +216,7 @@ export class WorkflowOperations {
 
   /** For operators: continues a failed run, if it has undone nothing. */
   async retry({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await retryRun({ parts: this.#dependencies, worker: this.#worker }, id, call);
+    await retryRun({ dependencies: this.#dependencies, worker: this.#worker }, id, call);
   }
 
   /**
@@ -225,11 +225,11 @@ export class WorkflowOperations {
    */
   async status({ id }: RunRequest, call: WorkflowStoreCall): Promise<RunStatus> {
     const storedRun = await this.#dependencies.runs.getExisting(id, call);
-    const openTasks = this.#worker.slots?.executionOf(storedRun)?.openTasks() ?? storedRun.head.open;
+    const openTasks = this.#worker.slots?.executionOf(storedRun)?.openTasks() ?? storedRun.runRecord.open;
     const reason = this.#dependencies.workflow.settings.expose.includes("status")
       ? undefined
-      : storedRun.head.reason;
-    return statusOf({ ...storedRun, head: { ...storedRun.head, open: openTasks, reason } });
+      : storedRun.runRecord.reason;
+    return statusOf({ ...storedRun, runRecord: { ...storedRun.runRecord, open: openTasks, reason } });
   }
 
   /** Waits for the end of a run, for as long as one call may last. */
@@ -261,7 +261,7 @@ export class WorkflowOperations {
           `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
       }
-      if (!force) await checkMayBeDeleted(runs, { id, head: runRecord }, now);
+      if (!force) await checkMayBeDeleted(runs, { id, runRecord }, now);
       const endedRecord = endedRunRecord(runRecord, {
         state: "canceled",
         ended: now,
@@ -272,7 +272,7 @@ export class WorkflowOperations {
         ...await limiters.prepareExit(runRecord),
         ...await parentNotificationSteps(runs, endedRecord, call),
       ];
-      return { head: { ...endedRecord, deleting: true }, steps };
+      return { runRecord: { ...endedRecord, deleting: true }, steps };
     });
     await deleteRun(runs, markedRun!);
   }
@@ -286,16 +286,16 @@ export class WorkflowOperations {
     const { runs, system: { clock } } = this.#dependencies;
     return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
       const storedRun = await runs.getExisting(id, call);
-      const update = await decide(storedRun.head, Math.floor(clock.wall()));
+      const update = await decide(storedRun.runRecord, Math.floor(clock.wall()));
       if (update === undefined) return undefined;
       const revision = await runs.commit(
-        [...runs.replacing(storedRun, update.head), ...update.steps ?? []],
+        [...runs.replacing(storedRun, update.runRecord), ...update.steps ?? []],
         call,
       );
       if (revision === undefined) return CONFLICT;
-      const updatedRun = { id, head: update.head, revision };
-      if (update.head.ended !== undefined) wakeParent(this.#dependencies, update.head);
-      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expectDueRun(update.head.due);
+      const updatedRun = { id, runRecord: update.runRecord, revision };
+      if (update.runRecord.ended !== undefined) wakeParent(this.#dependencies, update.runRecord);
+      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expectDueRun(update.runRecord.due);
       return updatedRun;
     });
   }

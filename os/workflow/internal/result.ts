@@ -63,18 +63,20 @@ export async function waitForRunResult(
     );
     for (let pollCount = 1;; pollCount++) {
       const storedRun = await runs.getExisting(id, ctx);
-      if (storedRun.head.ended !== undefined) {
+      if (storedRun.runRecord.ended !== undefined) {
         const runEnd = await readRunEnd(runs, storedRun, ctx);
         if (runEnd !== undefined) return responseTo(id, runEnd);
         await checkRetried(runs, storedRun, ctx);
         continue;
       }
-      if (clock.at !== undefined && !hasWarned && staysBlocked(storedRun.head, clock.wall())) {
+      if (clock.at !== undefined && !hasWarned && staysBlocked(storedRun.runRecord, clock.wall())) {
         hasWarned = true;
         // Warn on the console, because a test on a virtual clock seldom has a log, and would otherwise hang without any
         // message.
         console.warn(
-          `muon: result() waits for the run "${publicId(id)}", which is blocked. ${storedRun.head.reason}`,
+          `muon: result() waits for the run "${
+            publicId(id)
+          }", which is blocked. ${storedRun.runRecord.reason}`,
         );
       }
       const pollDelay = isOnThisNode(storedRun) ? POLL_DELAY.longest : backoff(POLL_DELAY, pollCount);
@@ -83,7 +85,7 @@ export async function waitForRunResult(
       if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(waitMs, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);
       if (waitSignal.aborted || clock.now() >= deadline) {
-        return unfinishedResultOf(dependencies, storedRun.head);
+        return unfinishedResultOf(dependencies, storedRun.runRecord);
       }
     }
   } finally {
@@ -99,7 +101,7 @@ export function canceledError(id: string): MuonError {
 /** Reads how a run has ended. Returns `undefined` if the run has been deleted or retried since its run record was read. */
 export async function readRunEnd(
   runs: RunStore,
-  { id, head: runRecord }: StoredRunRecord,
+  { id, runRecord }: StoredRunRecord,
   call: WorkflowStoreCall,
 ): Promise<RunEnd | undefined> {
   const entry = await runs.get(runs.keys.log(id, runRecord.lastEntry!), call);
@@ -138,13 +140,13 @@ function unfinishedResultOf(
 /** @throws {MuonError} `not_found`, if the run has been deleted rather than retried. Its id may be in use again. */
 export async function checkRetried(
   runs: RunStore,
-  { id, head: runRecord, revision }: StoredRunRecord,
+  { id, runRecord, revision }: StoredRunRecord,
   call: WorkflowStoreCall,
 ): Promise<void> {
-  const currentRun = await runs.head(id, call);
+  const currentRun = await runs.read(id, call);
   if (
-    currentRun?.head.started === runRecord.started && currentRun.revision !== revision &&
-    !currentRun.head.deleting
+    currentRun?.runRecord.started === runRecord.started && currentRun.revision !== revision &&
+    !currentRun.runRecord.deleting
   ) {
     return;
   }

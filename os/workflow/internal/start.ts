@@ -44,7 +44,7 @@ interface PreparedStart {
   readonly givenId: string;
   readonly located: LocatedRun;
   readonly input: Omit<CheckedInput, "value">;
-  readonly fact: NewRun["startEntry"];
+  readonly startEntry: NewRun["startEntry"];
   /** A digest of what triggered the start. It is the same for all repeats of this start. */
   readonly cause: string;
   readonly hasNoCause: NewRun["hasNoCause"];
@@ -108,7 +108,7 @@ export class RunStarter {
       isCaused: true,
     };
     const hasNoCause = ctx.metadata.has(START_CAUSE_HEADER) || hasChosenKey(ctx.metadata) ? undefined : true;
-    return { givenId, located: locatedRun, input, fact: startEntry, cause, hasNoCause };
+    return { givenId, located: locatedRun, input, startEntry, cause, hasNoCause };
   }
 
   /**
@@ -116,7 +116,7 @@ export class RunStarter {
    * that is still undoing, if the start must wait for it.
    */
   #tryStart(
-    { givenId, located, input, fact: startEntry, cause, hasNoCause }: PreparedStart,
+    { givenId, located, input, startEntry, cause, hasNoCause }: PreparedStart,
     ctx: Context,
   ): Promise<string | undefined> {
     const { workflow: { settings: { perAccount, reuseId } }, limiters, runs } = this.#dependencies;
@@ -129,14 +129,14 @@ export class RunStarter {
         !predatesPerAccount &&
         await this.#createRun({ ...input, ...located, startEntry, causes, hasNoCause, replacesUndone }, ctx)
       ) return;
-      const storedRun = await runs.head(id, ctx);
+      const storedRun = await runs.read(id, ctx);
       if (issuerOf(ctx) !== undefined) {
         // Look again, because a user of another issuer may just have started this run.
         located = await locateRun(this.#dependencies, givenId, ctx);
         if (located.id !== id) return CONFLICT;
       }
-      if (storedRun !== undefined && !storedRun.head.deleting) {
-        const { head: runRecord } = storedRun;
+      if (storedRun !== undefined && !storedRun.runRecord.deleting) {
+        const { runRecord } = storedRun;
         const earlierCauses = runRecord.causes ?? [];
         if (earlierCauses.includes(cause, 1)) return;
         if (cause === earlierCauses[0] || !await isCanceledOrFailed(runs, storedRun)) {
@@ -183,9 +183,9 @@ export class RunStarter {
   async #createRun(run: NewRun, ctx: Context): Promise<boolean> {
     const { runs, system: { clock } } = this.#dependencies;
     const { id } = run;
-    const { facts, entry, ...created } = await prepareNewRun(this.#dependencies, run);
+    const { journalEntries, entry, ...created } = await prepareNewRun(this.#dependencies, run);
     const sentAt = clock.now();
-    let { head: runRecord } = created;
+    let { runRecord } = created;
     const startResult = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
     if (runRecord.state === "running" && slots?.reserve(id, startResult.promise)) {
@@ -196,15 +196,15 @@ export class RunStarter {
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
       const journal = {
-        facts,
+        journalEntries,
         lengths: [1],
         skippedEntryCount: 0,
-        entries: 1,
+        batchCount: 1,
         bytes: entry.length,
         revision,
         last: entry,
       };
-      startResult.resolve({ claim: { id, head: runRecord, revision, sentAt }, journal });
+      startResult.resolve({ claim: { id, runRecord, revision, sentAt }, journal });
       if (runRecord.owner === undefined) this.#worker.expectDueRun(runRecord.due);
       return true;
     } finally {
@@ -222,12 +222,12 @@ function startCauseOf(metadata: Metadata): string | undefined {
 /** Whether a run is canceled or has failed, even if it is still undoing its steps. */
 async function isCanceledOrFailed(
   runs: RunStore,
-  { id, head: runRecord }: StoredRunRecord,
+  { id, runRecord }: StoredRunRecord,
 ): Promise<boolean> {
   if (runRecord.canceled || runRecord.state === "failed" || runRecord.state === "undoing") return true;
   // A blocked run also counts if its undos have begun, because a failed undo may have blocked it.
   return runRecord.state === "blocked" &&
-    (await runs.journal(id, runRecord)).facts.some(({ kind }) => kind === "undo");
+    (await runs.journal(id, runRecord)).journalEntries.some(({ kind }) => kind === "undo");
 }
 
 function cannotStartError(id: string, reason: string): MuonError {

@@ -45,7 +45,7 @@ async function keyedShop() {
   const keysAfter = async (action) => {
     await world.until(action());
     await world.clock.advance(31 * DAY);
-    assert.deepEqual([world.head(), keys.length], [undefined, 4]);
+    assert.deepEqual([world.runRecord(), keys.length], [undefined, 4]);
     assert.equal(new Set(keys).size, 4);
     return keys.splice(0);
   };
@@ -255,7 +255,7 @@ describe("a start under the id of a run that is done", () => {
   test("is a repeat if it has no cause, or the run has none", async () => {
     await using world = await doneShop(because("a"));
     assert.equal(await world.start(done), "ok");
-    world.changeHead({ causes: undefined });
+    world.changeRunRecord({ causes: undefined });
     assert.equal(await world.start(done, because("b")), "ok");
     await using other = await doneShop();
     assert.deepEqual([await other.start(done, because("b")), other.charges.length], ["ok", 1]);
@@ -331,14 +331,14 @@ describe("with reuseId, a start with another cause", () => {
     }
     assert.equal(world.charges.length, 3);
     for (let cause = 0; cause < 20; cause++) await world.start({ ends: "failed" });
-    assert.equal(world.head().causes.length, 16);
+    assert.equal(world.runRecord().causes.length, 16);
   });
 
   test("does not replace a run that has not noted its cause, because the start may be a repeat", async () => {
     await using world = await endingShop({ reuseId: true });
     await world.start({ ends: "failed" }, because("a"));
     await world.clock.advance(1_000);
-    world.changeHead({ causes: undefined });
+    world.changeRunRecord({ causes: undefined });
     await assert.rejects(world.run.start({ ends: "failed" }, because("a")), {
       detail: /has not noted its cause/,
     });

@@ -69,7 +69,8 @@ async function readUpdate(dependencies: EngineDependencies, id: string, ctx: Con
   // Leave out the call's span, or a long stream would add a span to its trace for each poll.
   const call = { service, remaining: (): number => ctx.remaining() };
   const storedRun = await runs.getExisting(id, call);
-  const { head: runRecord, head: { state, ended } } = storedRun;
+  const { runRecord } = storedRun;
+  const { state, ended } = runRecord;
   const update = { state, ...progressFieldOf(runRecord) };
   if (ended === undefined) return isQueued(runRecord, clock.wall()) ? { ...update, queued: true } : update;
   const runEnd = await readRunEnd(runs, storedRun, call);

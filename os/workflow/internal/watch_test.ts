@@ -22,7 +22,7 @@ describe("the progress of a run", () => {
     assert.ok(done > 700 && done < 1_300, String(done));
     assert.deepEqual((await world.status(shop.run(), 1_750)).progress, { done: 3_000 });
     assert.ok(shop.operations.filter(({ name }) => name === "commit").length <= 10);
-    assert.deepEqual(world.facts().map(({ kind }) => kind), ["start", "ok", "open"]);
+    assert.deepEqual(world.journalEntries().map(({ kind }) => kind), ["start", "ok", "open"]);
   });
 
   test("is stored although the step then stays silent, and is not overwritten by an attempt that has timed out", async () => {
@@ -123,7 +123,7 @@ describe("watch", () => {
     await using world = new WorkflowWorld({ polls: true });
     const shop = await world.node((_, flow) => flow.sleep("rest", MINUTE));
     await shop.run().start();
-    void world.sleep(2_000).then(() => world.changeHead({ deleting: true }));
+    void world.sleep(2_000).then(() => world.changeRunRecord({ deleting: true }));
     await assert.rejects(collect(world, shop.run()), { status: "not_found" });
   });
 

@@ -8,7 +8,7 @@ import { decode, encode } from "./journal_entries.ts";
 
 const STEP = 'mail "a": b';
 const OLD_REASON = String.raw`The run has failed in the step "mail \"a\": b": [not_found] a typo`;
-const causeIn = (head) => failureCauseOf({ id: "1", head });
+const causeIn = (runRecord) => failureCauseOf({ id: "1", runRecord });
 
 /** Fails a run with an error that is not its last fact, so that only the explanation names the step. */
 async function failedRun(world) {
@@ -49,16 +49,20 @@ for (const [name, change] of Object.entries(JOURNALS)) {
     changeUndo(world, change);
     await run.retry();
     assert.equal(await world.until(run.result()), true);
-    const errors = world.facts().filter(({ kind }) => kind === "error");
+    const errors = world.journalEntries().filter(({ kind }) => kind === "error");
     assert.deepEqual(errors.map(({ name }) => name), ["coupon"]);
-    assert.equal(world.head().reasonFields, undefined);
+    assert.equal(world.runRecord().reasonFields, undefined);
   });
 }
 
 test("the head of a failed run has the fields of its reason", async () => {
   await using world = new WorkflowWorld();
   await failedRun(world);
-  assert.deepEqual(causeIn(world.head()), { step: STEP, error: "[not_found] a typo", status: "not_found" });
+  assert.deepEqual(causeIn(world.runRecord()), {
+    step: STEP,
+    error: "[not_found] a typo",
+    status: "not_found",
+  });
 });
 
 test("the head of a blocked run names the step or the undo", async () => {
@@ -74,8 +78,8 @@ test("the head of a blocked run names the step or the undo", async () => {
     const { run } = await world.node(method, { onFault: "block" });
     await run().start();
     assert.equal(await world.state(run(), 120 * MINUTE), "blocked");
-    assert.equal(world.head().reasonFields.step, STEP);
-    assert.match(causeIn(world.head()).error, /^\[(unavailable|not_found)\]/);
+    assert.equal(world.runRecord().reasonFields.step, STEP);
+    assert.match(causeIn(world.runRecord()).error, /^\[(unavailable|not_found)\]/);
   }
 });
 

@@ -15,12 +15,12 @@ import { Replay, type ReplayOptions } from "./replay.ts";
 /** Returns a journal as JSON. The account and the metadata are left out: a replay does not need them. */
 export function exportJournal(
   run: Omit<ExportedJournal, "format" | "facts">,
-  facts: readonly JournalEntry[],
+  journalEntries: readonly JournalEntry[],
 ): ExportedJournal {
   return {
     format: 1,
     ...run,
-    facts: facts.map(withoutReasonFields).map((journalEntry) => ({
+    facts: journalEntries.map(withoutReasonFields).map((journalEntry) => ({
       ...journalEntry.kind === "start"
         ? { kind: journalEntry.kind, time: journalEntry.time, ...journalEntry.isStrict && { isStrict: true } }
         : journalEntry,

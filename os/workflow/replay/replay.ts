@@ -319,7 +319,7 @@ export class Replay {
   }
 
   #createFlow(): Flow<Signals> & RacingFlow & Throws<Record<string, never>> {
-    const { id, version, workflow: { service, member, settings: { signals: declared, errors } } } =
+    const { id, version, workflow: { service, member, settings: { signals: declaredSignals, errors } } } =
       this.#options;
     const endpoint = { name: member, member, idempotent: false, errors };
     return {
@@ -335,7 +335,7 @@ export class Replay {
         signalNames: string | readonly string[],
         options?: { readonly timeout?: number | Date },
       ) =>
-        this.#beginTask("wait", name, () => createWaitTask(name, { wanted: signalNames, declared }, options)),
+        this.#beginTask("wait", name, () => createWaitTask(name, { signalNames, declaredSignals }, options)),
       call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
         this.#beginTask("call", name, () => {
           const { seed, time, metadata, isCaused } = this.start!;
@@ -369,7 +369,7 @@ export class Replay {
         throw new TypeError(`it is asked for after other work. ${AWAIT_ONLY_FLOW_HINT}`);
       }
       tasks = tasksOfRace(promises, {
-        asked: this.#tasksByPromise,
+        tasksByPromise: this.#tasksByPromise,
         isFresh: (pause) => this.#freshPauses.has(pause),
       });
     } catch (error) {

@@ -194,9 +194,9 @@ export function createSleepTask(name: string, time: number | Date): SleepOrWait 
 /** @throws {TypeError | RangeError} If an argument of `flow.wait` is invalid. */
 export function createWaitTask(
   name: string,
-  { wanted: signalNames, declared: declaredSignals }: {
-    readonly wanted: string | readonly string[];
-    readonly declared: Signals;
+  { signalNames, declaredSignals }: {
+    readonly signalNames: string | readonly string[];
+    readonly declaredSignals: Signals;
   },
   options: { readonly timeout?: number | Date } = {},
 ): SleepOrWait {
@@ -227,8 +227,8 @@ export function createWaitTask(
  */
 export function tasksOfRace(
   promises: readonly Promise<unknown>[],
-  { asked: tasksByPromise, isFresh }: {
-    readonly asked: WeakMap<Promise<unknown>, Task>;
+  { tasksByPromise, isFresh }: {
+    readonly tasksByPromise: WeakMap<Promise<unknown>, Task>;
     readonly isFresh: (pause: SleepOrWait) => boolean;
   },
 ): Task[] {

@@ -21,7 +21,7 @@ export async function alignWithLastRestart(
   now: number,
 ): Promise<StoredRunRecord> {
   const { runs } = entries;
-  const { id, head: runRecord } = stored;
+  const { id, runRecord } = stored;
   if (runRecord.ended !== undefined) return stored;
   let lastStartFields: Partial<RunRecord> | undefined;
   let unreadDigests: readonly string[] = [];

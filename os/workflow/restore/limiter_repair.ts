@@ -26,7 +26,10 @@ export class LimiterRepair {
    * The limiter states as they were before the first run record was read. Repairs depend on these revisions, so that
    * they cannot overwrite what a node writes meanwhile.
    */
-  readonly #storedLimiters = new Map<string, { readonly gate: LimiterCounts; readonly revision: number }>();
+  readonly #storedLimiters = new Map<
+    string,
+    { readonly limiter: LimiterCounts; readonly revision: number }
+  >();
 
   constructor(entries: RestoredEntries) {
     this.#entries = entries;
@@ -36,7 +39,7 @@ export class LimiterRepair {
   async read(): Promise<void> {
     const { keys } = this.#entries.runs;
     for (const { key, value, revision } of await this.#entries.all(keys.of("gate"))) {
-      this.#storedLimiters.set(idOfKey(key), { gate: decode(value), revision });
+      this.#storedLimiters.set(idOfKey(key), { limiter: decode(value), revision });
       this.#runsOfLimiter(idOfKey(key));
     }
     for await (const page of this.#entries.pages(keys.of("queue"))) {
@@ -45,7 +48,7 @@ export class LimiterRepair {
   }
 
   /** Counts a run as holding a permit of its limiter, or as queued there. */
-  add({ id, head: { gate, queued } }: Omit<StoredRunRecord, "revision">): void {
+  add({ id, runRecord: { gate, queued } }: Omit<StoredRunRecord, "revision">): void {
     if (gate === undefined) return;
     if (queued === undefined) this.#runsOfLimiter(gate).running++;
     else this.#runsOfLimiter(gate).queue.push({ id, queued });
@@ -59,14 +62,14 @@ export class LimiterRepair {
   async #repairLimiter(name: string, limiterRuns: LimiterRuns, now: number): Promise<void> {
     const entries = this.#entries;
     const { keys } = entries.runs;
-    const { gate: limiter = { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision = 0 } =
+    const { limiter = { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision = 0 } =
       this.#storedLimiters.get(name) ?? {};
     const limiterUnchanged = { key: keys.of("gate", name), revision };
     const updateRun = async (id: string, fields: Partial<RunRecord>): Promise<void> => {
       const storedRun = await entries.runs.getExisting(id);
       await entries.commit(
         limiterUnchanged,
-        ...entries.runs.replacing(storedRun, { ...storedRun.head, ...fields }),
+        ...entries.runs.replacing(storedRun, { ...storedRun.runRecord, ...fields }),
       );
     };
     const queueEntries = new Map(

@@ -13,9 +13,9 @@ import type { RunRecord, UnreadSignal } from "../store/run_record.ts";
 /** The restored data of a run that has not ended. */
 export interface RestoredRun {
   /** The run record, which may be older or newer than the journal. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   /** The journal entries up to the first gap. */
-  readonly facts: readonly JournalEntry[];
+  readonly journalEntries: readonly JournalEntry[];
   /** Whether the journal continued after a gap. */
   readonly hasGap: boolean;
   /** The data of the run's stored signals, by digest. */
@@ -30,7 +30,7 @@ export interface RestoredRun {
 /** How a restored run continues. */
 export interface ReconciledRun {
   /** The run record to store. It is the same object as before if the run needs no repair. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   /** The digests of the stored signals to delete. Otherwise a repeated `send` would be mistaken for a duplicate. */
   readonly staleSignalDigests: readonly string[];
   /** A description of what was lost. A person must be informed, because no node can recover it. */
@@ -39,29 +39,29 @@ export interface ReconciledRun {
 
 /** Returns the run record with which a restored run continues, or is visibly blocked. */
 export function reconcile(run: RestoredRun, now: number): ReconciledRun {
-  const { head: runRecord, facts, hasGap } = run;
-  const { inbox, missing, staleSignalDigests: straySignals } = matchSignals(run);
+  const { runRecord, journalEntries, hasGap } = run;
+  const { inbox, missing, staleSignalDigests } = matchSignals(run);
   const losses = new Set([
     ...hasGap ? ["a part of its journal, whose steps will run again"] : [],
     ...missing.map(({ signal }) => `the signal "${signal}", which must be sent again`),
-    ...straySignals.length > 0 ? ["a signal, which must be sent again"] : [],
+    ...staleSignalDigests.length > 0 ? ["a signal, which must be sent again"] : [],
   ]);
-  const lossDescription = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
+  const loss = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
   const isInboxUnchanged = inbox.length === runRecord.inbox.length;
   // A run that has not begun keeps its position in the queue of its limit.
-  if (((runRecord.unclaimed && facts.length === 1) || runRecord.requeued) && !hasGap) {
+  if (((runRecord.unclaimed && journalEntries.length === 1) || runRecord.requeued) && !hasGap) {
     return {
-      head: isInboxUnchanged ? runRecord : { ...runRecord, inbox },
-      staleSignalDigests: straySignals,
-      loss: lossDescription,
+      runRecord: isInboxUnchanged ? runRecord : { ...runRecord, inbox },
+      staleSignalDigests,
+      loss,
     };
   }
   const lacksCancellation = !runRecord.canceled &&
-    facts.some(({ kind, value }) => (kind === "undo" || kind === "end") && value === undefined);
+    journalEntries.some(({ kind, value }) => (kind === "undo" || kind === "end") && value === undefined);
   const isInconsistent = runRecord.unclaimed || lacksCancellation ||
     (runRecord.state === "waiting" && !hasSameWaits(run));
-  if (lossDescription === undefined && isInboxUnchanged && !isInconsistent) {
-    return { head: runRecord, staleSignalDigests: straySignals };
+  if (loss === undefined && isInboxUnchanged && !isInconsistent) {
+    return { runRecord, staleSignalDigests };
   }
   const resetRecord: RunRecord = {
     ...runRecord,
@@ -73,11 +73,11 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
     ...lacksCancellation && { canceled: true },
   };
   return {
-    head: lossDescription === undefined
+    runRecord: loss === undefined
       ? { ...resetRecord, due: now }
-      : { ...resetRecord, state: "blocked", reason: lossDescription, due: undefined },
-    staleSignalDigests: straySignals,
-    loss: lossDescription,
+      : { ...resetRecord, state: "blocked", reason: loss, due: undefined },
+    staleSignalDigests,
+    loss,
   };
 }
 
@@ -85,8 +85,8 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
  * Whether the open tasks in a parked run's record match those in its journal. If they do not, the run might never be
  * woken.
  */
-function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
-  const recordedOpenTasks = timeLineOf(facts).filter(({ outcome }) => outcome === "open");
+function hasSameWaits({ runRecord: { open = [] }, journalEntries }: RestoredRun): boolean {
+  const recordedOpenTasks = timeLineOf(journalEntries).filter(({ outcome }) => outcome === "open");
   return recordedOpenTasks.length === open.length &&
     open.every(({ name, until }) =>
       recordedOpenTasks.some((task) => task.name === name && task.until === until)
@@ -98,12 +98,12 @@ function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
  * of its signal, the data is compared instead.
  */
 function matchSignals(
-  { head: runRecord, facts, signals, consumedSignals = new Map() }: RestoredRun,
+  { runRecord, journalEntries, signals, consumedSignals = new Map() }: RestoredRun,
 ): Readonly<
   Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<ReconciledRun, "staleSignalDigests">
 > {
   const receivedDigests = new Set(
-    facts.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
+    journalEntries.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
   );
   const unreadSignals = runRecord.inbox.filter(({ digest }) =>
     !receivedDigests.has(digest) && !consumedSignals.get(digest)
@@ -114,7 +114,7 @@ function matchSignals(
     [...base64ByDigest.keys()].filter((digest) => !knownDigests.has(digest)),
     (digest) => base64ByDigest.get(digest),
   );
-  for (const journalEntry of facts) {
+  for (const journalEntry of journalEntries) {
     if (
       journalEntry.kind !== "ok" || journalEntry.signal === undefined || journalEntry.digest !== undefined
     ) continue;

@@ -45,7 +45,7 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
   for await (const page of entries.pages(runs.keys.of("run"))) {
     await Promise.all(page.map(async ({ key, value, revision }) => {
       const id = idOfKey(key);
-      const storedRun: StoredRunRecord = { id, head: decodeRunRecord(value), revision };
+      const storedRun: StoredRunRecord = { id, runRecord: decodeRunRecord(value), revision };
       await addIndexKeys(entries, storedRun);
       const onLoss = (id: string, loss: string): void => options.onLoss(publicId(id), loss);
       const runRecord = await repairRun(
@@ -58,7 +58,7 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
       );
       if (runRecord === undefined) return;
       ids.add(id);
-      limiterRepair.add({ id, head: runRecord });
+      limiterRepair.add({ id, runRecord });
     }));
   }
   await limiterRepair.repair(options.now);
@@ -73,7 +73,7 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
  */
 async function addIndexKeys(entries: RestoredEntries, storedRun: StoredRunRecord): Promise<void> {
   const { runs } = entries;
-  const [, ...indexSteps] = runs.replacing({ id: storedRun.id, revision: 0 }, storedRun.head);
+  const [, ...indexSteps] = runs.replacing({ id: storedRun.id, revision: 0 }, storedRun.runRecord);
   for (const step of indexSteps) {
     if (await runs.get(step.key) === undefined) await entries.commit(runs.unchangedStep(storedRun), step);
   }
@@ -86,7 +86,7 @@ async function repairRun(
   { now, onLoss }: RunRepairOptions,
 ): Promise<RunRecord | undefined> {
   const { runs } = entries;
-  const { id, head: runRecord } = storedRun;
+  const { id, runRecord } = storedRun;
   if (runRecord.ended !== undefined) {
     const hasResult = !runRecord.deleting && runRecord.state !== "canceled";
     if (hasResult && await runs.get(runs.keys.log(id, runRecord.lastEntry!)) === undefined) {
@@ -98,12 +98,12 @@ async function repairRun(
   const entriesAfterGap = journal.damage === undefined
     ? []
     : (await entries.all(runs.keys.under("log", id))).filter(({ key }) =>
-      journalIndexOfKey(key) >= journal.entries
+      journalIndexOfKey(key) >= journal.batchCount
     );
   // If a journal entry exists but cannot be read, the backup is not at fault. Leave the run's entries as they are: a
   // node will block the run.
-  if (entriesAfterGap[0]?.key === runs.keys.log(id, journal.entries)) return runRecord;
-  const [firstJournalEntry] = journal.facts;
+  if (entriesAfterGap[0]?.key === runs.keys.log(id, journal.batchCount)) return runRecord;
+  const [firstJournalEntry] = journal.journalEntries;
   if (
     firstJournalEntry?.kind !== "start" ||
     (firstJournalEntry.restart?.started ?? firstJournalEntry.time) !== runRecord.started
@@ -118,8 +118,8 @@ async function repairRun(
     ) => [idOfKey(key), decode<StoredSignal>(value)]),
   );
   const reconciledRun = reconcile({
-    head: runRecord,
-    facts: journal.facts,
+    runRecord,
+    journalEntries: journal.journalEntries,
     hasGap: entriesAfterGap.length > 0,
     ...classifySignals(signals, journal),
   }, now);
@@ -129,17 +129,17 @@ async function repairRun(
   for (const key of [...entriesAfterGap.map(({ key }) => key), ...straySignalKeys]) {
     await entries.commit(runs.unchangedStep(storedRun), { key, value: null });
   }
-  if (reconciledRun.head !== runRecord) {
-    await entries.commit(...runs.replacing(storedRun, reconciledRun.head));
+  if (reconciledRun.runRecord !== runRecord) {
+    await entries.commit(...runs.replacing(storedRun, reconciledRun.runRecord));
   }
   if (reconciledRun.loss !== undefined) {
     onLoss(
       id,
       reconciledRun.loss +
-        (reconciledRun.head.state === "blocked" ? ". It is blocked until you resume it" : ""),
+        (reconciledRun.runRecord.state === "blocked" ? ". It is blocked until you resume it" : ""),
     );
   }
-  return reconciledRun.head;
+  return reconciledRun.runRecord;
 }
 
 /**
@@ -148,13 +148,13 @@ async function repairRun(
  */
 function classifySignals(
   storedSignals: ReadonlyMap<string, StoredSignal>,
-  { facts, entries }: Journal,
+  { journalEntries, batchCount }: Journal,
 ): Pick<RestoredRun, "signals" | "consumedSignals"> {
-  const { restart, unread = [] } = facts[0] as JournalStartEntry;
+  const { restart, unread = [] } = journalEntries[0] as JournalStartEntry;
   const signals = new Map<string, Uint8Array>();
   const consumedSignalsByDigest = new Map<string, boolean>();
   for (const [digest, { value, restarts = Infinity, spentBy }] of storedSignals) {
-    if (spentBy !== undefined) consumedSignalsByDigest.set(digest, spentBy < entries);
+    if (spentBy !== undefined) consumedSignalsByDigest.set(digest, spentBy < batchCount);
     else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) {
       consumedSignalsByDigest.set(digest, true);
     } else signals.set(digest, value!);
@@ -182,8 +182,8 @@ async function removeStaleKeys(entries: RestoredEntries, state: "blocked" | "fai
   const { runs } = entries;
   for (const { key } of await entries.all(runs.keys.of(state))) {
     const id = idOfKey(key);
-    const storedRun = await runs.head(id);
-    if (storedRun?.head.state !== state) {
+    const storedRun = await runs.read(id);
+    if (storedRun?.runRecord.state !== state) {
       await entries.commit(runs.unchangedStep(storedRun ?? { id, revision: 0 }), { key, value: null });
     }
   }

@@ -108,7 +108,7 @@ test("all runs end after a backup whose keys are from different moments, and lea
     // Only a run that shows what it needs gets help.
     for (
       let round = 0;
-      round < 3 * IDS.length && !IDS.every((id) => world.head(encodeURIComponent(id)).ended);
+      round < 3 * IDS.length && !IDS.every((id) => world.runRecord(encodeURIComponent(id)).ended);
       round++
     ) {
       await world.clock.advance(15_000);
@@ -118,9 +118,9 @@ test("all runs end after a backup whose keys are from different moments, and lea
           assert.match(losses.get(id), /blocked until you resume it/);
           await run(id).resume();
         } else if (open[0]?.type === "wait") {
-          const taken = world.facts(encodeURIComponent(id)).filter(({ signal }) => signal).map(({ value }) =>
-            value[0]
-          );
+          const taken = world.journalEntries(encodeURIComponent(id)).filter(({ signal }) => signal).map((
+            { value },
+          ) => value[0]);
           await send(run(id), taken.includes(1) ? 2 : 1);
         }
       }
@@ -198,7 +198,7 @@ test("queued runs begin one at a time although no run holds the place, and two h
     if (key.split("/")[4] === "e") world.memory.commit([{ key: key.replace("order/e", "order/f"), value }]);
   }
   await restore(world, []);
-  assert.deepEqual(["e", "f", "c"].map((id) => world.head(id).queued), [1, 2, 3]);
+  assert.deepEqual(["e", "f", "c"].map((id) => world.runRecord(id).queued), [1, 2, 3]);
   const { run } = await world.node(order, OPTIONS);
   for (const id of ["b/1", "e", "f", "c"]) {
     assert.equal((await world.status(run(id), MINUTE)).open[0]?.name, "one", id);
@@ -219,10 +219,10 @@ test("no repair overwrites what a node has written meanwhile", async () => {
   const moments = await record((run, pass) => run().start().then(() => pass()));
   await using world = new WorkflowWorld();
   await assert.rejects(
-    restore(world, moments, (key) => key.includes("/log/") ? 0 : -1, () => world.changeHead({})),
+    restore(world, moments, (key) => key.includes("/log/") ? 0 : -1, () => world.changeRunRecord({})),
     /stop the services/,
   );
-  assert.equal(world.head().state, "waiting");
+  assert.equal(world.runRecord().state, "waiting");
 });
 
 /** Yields worlds with backups of a scenario whose keys are from different moments. */
@@ -281,7 +281,7 @@ test("a run that restarts takes each signal once after a mixed backup, if all ar
     await run().resume();
     await world.clock.advance(15_000);
     // A sender repeats only what the run lacks: a backup may also lack the note that a signal was sent.
-    const taken = decode(world.facts().findLast(({ kind }) => kind === "start").value);
+    const taken = decode(world.journalEntries().findLast(({ kind }) => kind === "start").value);
     for (const data of [1, 2, 3, 4, 5, 6, 0]) if (!taken.includes(data)) await send(run(), data);
     assert.equal(await world.state(run(), 15_000), "done", about);
     assert.deepEqual((await run().result()).toSorted(), [1, 2, 3, 4, 5, 6], about);
@@ -308,7 +308,7 @@ test("a head from before a restart does not offer a signal of eefecb9 a second t
   const [taken] = decode(moments[early].get("muon.flow/run/shop/order/1")).inbox;
   await using world = new WorkflowWorld();
   await restore(world, moments, (key) => key.includes("/log/") ? restarted : early);
-  const { restarts, inbox } = world.head();
+  const { restarts, inbox } = world.runRecord();
   assert.deepEqual([restarts, inbox.some(({ digest }) => digest === taken.digest)], [1, false]);
 });
 
@@ -324,7 +324,7 @@ test("a run goes back to its first version if its journal lacks the restart, and
     encodeRunRecord({ ...decodeRunRecord(moments[restarted].get(key)), version: 2 }),
   );
   await restore(world, moments, (key) => key.includes("/log/") ? restarted - 1 : restarted);
-  const { version, restarts, firstEntry } = world.head();
+  const { version, restarts, firstEntry } = world.runRecord();
   assert.deepEqual({ version, restarts, firstEntry }, { version: 1, restarts: undefined, firstEntry: 0 });
 });
 
@@ -335,7 +335,7 @@ test("a run that has ended after restarts stays so, although its journal is olde
   );
   await using world = new WorkflowWorld();
   const { losses } = await restore(world, moments, (key) => key.includes("/log/") ? 1 : -1);
-  assert.deepEqual([world.head().state, losses.get("1")], [
+  assert.deepEqual([world.runRecord().state, losses.get("1")], [
     "done",
     "It has ended, but the backup lacks its result",
   ]);

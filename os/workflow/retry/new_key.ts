@@ -21,9 +21,9 @@ import type { RunStore } from "../store/run_store.ts";
  */
 export async function withNewKey(
   runs: RunStore,
-  { id, head: runRecord }: Omit<StoredRunRecord, "revision">,
+  { id, runRecord }: Omit<StoredRunRecord, "revision">,
 ): Promise<RunRecord> {
-  const lastStepEntry = stepAwaitingOperator(runRecord, (await runs.journal(id, runRecord)).facts);
+  const lastStepEntry = stepAwaitingOperator(runRecord, (await runs.journal(id, runRecord)).journalEntries);
   if (lastStepEntry === undefined) {
     throw ownError(
       "failed_precondition",

@@ -22,7 +22,7 @@ import type { JournalBatch, WorkflowStoreCall } from "../store/run_store.ts";
 import { errorEntriesIn, journalBatchesOf, rewriteErrorsAsAttempts, trialReplay } from "./rewriting.ts";
 
 /** The parts of a workflow's engine that a retry needs. */
-export type RetryingEngine = Pick<SiblingEngine, "parts" | "worker">;
+export type RetryingEngine = Pick<SiblingEngine, "dependencies" | "worker">;
 
 /** What a retry changes in one run. */
 export interface RetryPlan {
@@ -50,21 +50,21 @@ export async function planRetry(
   stored: StoredRunRecord,
   call: WorkflowStoreCall,
 ): Promise<RetryPlan> {
-  const { id, head: runRecord } = stored;
+  const { id, runRecord } = stored;
   const batches = await readBatches(engine, stored);
   // The `undo` entry may be missing: a child that was canceled before it began has none.
-  const undoBatch = batches.find(({ facts }) => facts[0]?.kind === "undo");
+  const undoBatch = batches.find(({ journalEntries }) => journalEntries[0]?.kind === "undo");
   const batchesBeforeUndo = batches.filter(({ index }) => index < (undoBatch?.index ?? Infinity));
   const batchesAfterUndo = batches.filter(({ index }) => index > (undoBatch?.index ?? Infinity));
   const undoTaskEntry = taskEntriesIn(batchesAfterUndo).find(({ type }) => type === "undo");
   if (undoTaskEntry !== undefined) throw cannotRetryError(id, `it has run ${taskLabelOf(undoTaskEntry)}`);
 
-  const undoEntry = undoBatch?.facts[0]?.kind === "undo" ? undoBatch.facts[0] : undefined;
+  const undoEntry = undoBatch?.journalEntries[0]?.kind === "undo" ? undoBatch.journalEntries[0] : undefined;
   // The last batch before the undos made the method fail, so no later entry depends on its errors. Skip the empty
   // batches that earlier retries have left.
   const causeBatch = undoEntry?.reason === undefined
     ? undefined
-    : batchesBeforeUndo.findLast(({ facts }) => facts.length > 0);
+    : batchesBeforeUndo.findLast(({ journalEntries }) => journalEntries.length > 0);
   const errorsToRetry = new Set(errorEntriesIn([...causeBatch ? [causeBatch] : [], ...batchesAfterUndo]));
   const failedStepName = undoEntry && reasonFieldsOf(undoEntry).step;
   const failedStepEntry = errorEntriesIn(batchesBeforeUndo).find(({ name }) => name === failedStepName);
@@ -74,7 +74,7 @@ export async function planRetry(
         engine,
         stored,
         [...batchesBeforeUndo, ...batchesAfterUndo].flatMap((batch) =>
-          rewriteErrorsAsAttempts(batch, errors).facts
+          rewriteErrorsAsAttempts(batch, errors).journalEntries
         ),
       );
     if (await continuesWith(new Set([...errorsToRetry, failedStepEntry]))) errorsToRetry.add(failedStepEntry);
@@ -87,21 +87,24 @@ export async function planRetry(
   for (const { child } of errorsToRetry) {
     if (child !== undefined) childPlans.push(...await planChildRetry(engine, child, call));
   }
-  const changedBatches = batches.filter(({ facts }) =>
-    facts.some((journalEntry) =>
+  const changedBatches = batches.filter(({ journalEntries }) =>
+    journalEntries.some((journalEntry) =>
       journalEntry.kind === "cancel" || errorsToRetry.has(journalEntry as JournalTaskEntry)
     )
   );
   return {
     engine,
     storedRun: stored,
-    limit: engine.parts.limiters.limitFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
+    limit: engine.dependencies.limiters.limitFor(
+      decode(batches[0]!.journalEntries[0]!.value),
+      runRecord.parent,
+    ),
     earlyRewrites: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
       rewriteErrorsAsAttempts(batch, errorsToRetry)
     ),
     finalRewrites: [
       ...causeBatch ? [rewriteErrorsAsAttempts(causeBatch, errorsToRetry)] : [],
-      ...undoBatch ? [{ ...undoBatch, facts: [] }] : [],
+      ...undoBatch ? [{ ...undoBatch, journalEntries: [] }] : [],
     ],
     children: childPlans,
   };
@@ -120,24 +123,24 @@ async function planChildRetry(
   { workflow, id, account }: ChildRun,
   call: WorkflowStoreCall,
 ): Promise<RetryPlan[]> {
-  const engine = parent.parts.findSibling(workflow);
+  const engine = parent.dependencies.findSibling(workflow);
   if (engine === undefined) throw cannotRetryError(id, `this code lacks its workflow ${workflow}`);
-  const storedChild = await engine.parts.runs.head(storedId(id, account), call);
-  if (storedChild?.head.parent === undefined || storedChild.head.deleting) {
+  const storedChild = await engine.dependencies.runs.read(storedId(id, account), call);
+  if (storedChild?.runRecord.parent === undefined || storedChild.runRecord.deleting) {
     throw cannotRetryError(id, "it has been deleted");
   }
-  const { state, canceled, byParent } = storedChild.head;
+  const { state, canceled, byParent } = storedChild.runRecord;
   if (canceled && !byParent) throw cannotRetryError(id, "a caller has canceled it");
   return state === "canceled" || state === "failed" ? [await planRetry(engine, storedChild, call)] : [];
 }
 
 /** Returns the batches of a journal, without the last batch, which ends the run. */
 async function readBatches(
-  { parts: { runs } }: RetryingEngine,
-  { id, head: runRecord }: StoredRunRecord,
+  { dependencies: { runs } }: RetryingEngine,
+  { id, runRecord }: StoredRunRecord,
 ): Promise<JournalBatch[]> {
   const journal = await runs.journal(id, runRecord);
-  if (journal.damage !== undefined || journal.entries !== runRecord.lastEntry! + 1) {
+  if (journal.damage !== undefined || journal.batchCount !== runRecord.lastEntry! + 1) {
     throw cannotRetryError(id, "it has just been changed, or its journal is damaged");
   }
   return journalBatchesOf(journal, runRecord).slice(0, -1);
@@ -148,19 +151,21 @@ async function readBatches(
  * on the edge, where the method is not available.
  */
 async function wouldContinue(
-  { parts: dependencies, worker: { method } }: RetryingEngine,
+  { dependencies, worker: { method } }: RetryingEngine,
   stored: StoredRunRecord,
-  facts: readonly JournalEntry[],
+  journalEntries: readonly JournalEntry[],
 ): Promise<boolean> {
-  if (method === undefined || stored.head.version > dependencies.workflow.settings.version) return false;
+  if (method === undefined || stored.runRecord.version > dependencies.workflow.settings.version) return false;
   const { mismatchReason, outcome } = await trialReplay(
-    { parts: dependencies, method },
+    { dependencies, method },
     stored,
-    facts,
+    journalEntries,
   );
   return mismatchReason === undefined && outcome?.as !== "failed";
 }
 
 function taskEntriesIn(batches: readonly JournalBatch[]): JournalTaskEntry[] {
-  return batches.flatMap(({ facts }) => facts.filter((journalEntry) => "name" in journalEntry));
+  return batches.flatMap(({ journalEntries }) =>
+    journalEntries.filter((journalEntry) => "name" in journalEntry)
+  );
 }

@@ -19,10 +19,10 @@ import { cannotRetryError, planRetry, type RetryingEngine, type RetryPlan } from
  * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
  */
 export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStoreCall): Promise<void> {
-  const { runs } = engine.parts;
+  const { runs } = engine.dependencies;
   return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
     const storedRun = await runs.getExisting(id, call);
-    const { parent, state } = storedRun.head;
+    const { parent, state } = storedRun.runRecord;
     if (state !== "failed") throw cannotRetryError(id, `its state is ${state}`);
     if (parent === undefined) return await applyRetryPlan(await planRetry(engine, storedRun, call), call);
     throw cannotRetryError(
@@ -35,14 +35,14 @@ export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStore
 /** Applies a retry plan. Only the last commit changes what callers see, so an interrupted retry can be repeated. */
 async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise<void | typeof CONFLICT> {
   const {
-    engine: { parts: { runs, limiters, system: { clock } }, worker },
+    engine: { dependencies: { runs, limiters, system: { clock } }, worker },
     storedRun,
     limit,
   } = plan;
-  const { id, head: endedRecord } = storedRun;
-  const writeStepOf = ({ index, facts }: JournalBatch): KvStep => ({
+  const { id, runRecord: endedRecord } = storedRun;
+  const writeStepOf = ({ index, journalEntries }: JournalBatch): KvStep => ({
     key: runs.keys.log(id, index),
-    value: encode(facts),
+    value: encode(journalEntries),
   });
   for (const childPlan of plan.children) {
     if (await applyRetryPlan(childPlan, call) === CONFLICT) return CONFLICT;

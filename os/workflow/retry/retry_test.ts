@@ -42,8 +42,19 @@ describe("a retry", () => {
     assert.equal(await world.until(run().result()), "mailed");
     assert.deepEqual([charges, mail.keys.length, new Set(mail.keys).size], [1, 3, 1]);
     const { ended, reason } = await run().status();
-    assert.deepEqual([ended, reason, world.keys("failed")], [world.facts().at(-1).time, undefined, []]);
-    assert.deepEqual(world.facts().map(({ kind }) => kind), ["start", "ok", "retry", "retry", "ok", "end"]);
+    assert.deepEqual([ended, reason, world.keys("failed")], [
+      world.journalEntries().at(-1).time,
+      undefined,
+      [],
+    ]);
+    assert.deepEqual(world.journalEntries().map(({ kind }) => kind), [
+      "start",
+      "ok",
+      "retry",
+      "retry",
+      "ok",
+      "end",
+    ]);
   });
 
   test("keeps an error that the method has handled, and repeats the steps that failed side by side", async () => {
@@ -219,7 +230,7 @@ describe("a retry", () => {
     node.around = (perform, { name }) => {
       if (name !== "commit") return perform();
       node.around = (next) => next();
-      world.changeHead({});
+      world.changeRunRecord({});
       return perform();
     };
     await node.run().retry();
@@ -282,12 +293,12 @@ describe("a run that is retried under a limit", () => {
     await using world = new WorkflowWorld();
     const { run, mail } = await behindAnother(world);
     const due = Math.floor(world.clock.wall());
-    world.changeHead({ due });
+    world.changeRunRecord({ due });
     world.memory.commit([{
       key: `muon.flow/due/shop/order/${`${due}`.padStart(16, "0")}/1`,
       value: Uint8Array.of(1),
     }]);
-    assert.deepEqual([await world.state(run("1"), MINUTE), world.head().due, mail.keys.length], [
+    assert.deepEqual([await world.state(run("1"), MINUTE), world.runRecord().due, mail.keys.length], [
       "waiting",
       undefined,
       1,

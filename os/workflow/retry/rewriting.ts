@@ -14,22 +14,25 @@ import { publicId } from "../store/run_id.ts";
 import type { Journal, JournalBatch } from "../store/run_store.ts";
 
 /** Splits a journal into its batches, each of which holds the entries of one commit. */
-export function journalBatchesOf({ facts, lengths }: Journal, { firstEntry = 0 }: RunRecord): JournalBatch[] {
+export function journalBatchesOf(
+  { journalEntries, lengths }: Journal,
+  { firstEntry = 0 }: RunRecord,
+): JournalBatch[] {
   let offset = 0;
   return lengths.map((length, position) => ({
     index: firstEntry + position,
-    facts: facts.slice(offset, offset += length),
+    journalEntries: journalEntries.slice(offset, offset += length),
   }));
 }
 
 /** Returns a journal batch in which the given errors are failed attempts, and the cancellations of children are removed. */
 export function rewriteErrorsAsAttempts(
-  { index, facts }: JournalBatch,
+  { index, journalEntries }: JournalBatch,
   errors: ReadonlySet<JournalEntry>,
 ): JournalBatch {
   return {
     index,
-    facts: facts.filter(({ kind }) => kind !== "cancel").map((journalEntry) => {
+    journalEntries: journalEntries.filter(({ kind }) => kind !== "cancel").map((journalEntry) => {
       if (!errors.has(journalEntry)) return journalEntry;
       const { value: _, ...attempt } = journalEntry as JournalTaskEntry;
       return { ...attempt, kind: "retry", until: journalEntry.time };
@@ -39,9 +42,9 @@ export function rewriteErrorsAsAttempts(
 
 /** Replays journal entries of a run with the current code, to check whether they match it. */
 export async function trialReplay(
-  { parts: dependencies, method }: { readonly parts: EngineDependencies; readonly method: WorkflowMethod },
-  { id, head: { version, begun } }: Omit<StoredRunRecord, "revision">,
-  facts: readonly JournalEntry[],
+  { dependencies, method }: { readonly dependencies: EngineDependencies; readonly method: WorkflowMethod },
+  { id, runRecord: { version, begun } }: Omit<StoredRunRecord, "revision">,
+  journalEntries: readonly JournalEntry[],
 ): Promise<Replay> {
   const runInTick = createMethodTickRunner(dependencies, dependencies.log.with({ run: publicId(id) }));
   const replay = new Replay({
@@ -52,13 +55,13 @@ export async function trialReplay(
     firstClaimedAt: begun,
     runInOwnTick: runInTick,
   });
-  for (const journalEntry of facts) await replay.apply(journalEntry);
+  for (const journalEntry of journalEntries) await replay.apply(journalEntry);
   return replay;
 }
 
 /** Returns the `error` entries of the tasks in the given journal batches. */
 export function errorEntriesIn(batches: readonly JournalBatch[]): JournalTaskEntry[] {
-  return batches.flatMap(({ facts }) =>
-    facts.filter((journalEntry): journalEntry is JournalTaskEntry => journalEntry.kind === "error")
+  return batches.flatMap(({ journalEntries }) =>
+    journalEntries.filter((journalEntry): journalEntry is JournalTaskEntry => journalEntry.kind === "error")
   );
 }

@@ -44,7 +44,7 @@ import { isDeliberate } from "./uncaught_faults.ts";
 /** The run that an attempt belongs to. */
 export interface AttemptScope {
   /** The dependencies of the workflow's engine. */
-  readonly parts: EngineDependencies;
+  readonly dependencies: EngineDependencies;
   /** The method, and what the context of a step needs. */
   readonly host: JobHost;
   /** The id under which the run is stored. */
@@ -79,7 +79,7 @@ class StepContext extends ServerCall implements ReportsProgress {
   onProgress: ReportsProgress["onProgress"];
   readonly #log: () => Logger;
 
-  constructor({ parts: dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
+  constructor({ dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
     const { member, settings: { errors } } = dependencies.workflow;
     super(host.server, {
       service: host.service,
@@ -130,7 +130,9 @@ export class RunningAttempt implements Carrier, CallRepeater {
   constructor(scope: AttemptScope, step: Step) {
     this.#scope = scope;
     this.#step = step;
-    this.deadline = step.timeout === Infinity ? undefined : scope.parts.system.clock.now() + step.timeout;
+    this.deadline = step.timeout === Infinity
+      ? undefined
+      : scope.dependencies.system.clock.now() + step.timeout;
   }
 
   /**
@@ -171,7 +173,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
     this.#hasSentKeys = true;
     const { sentKeys } = this.#step;
     const isLate = sentKeys?.newKeyCount === this.#newKeyCount &&
-      this.#scope.parts.system.clock.wall() >= sentKeys.expires;
+      this.#scope.dependencies.system.clock.wall() >= sentKeys.expires;
     return { [KEY_LIFETIME]: String(this.#keyLifetime), ...isLate && { [KEY_MAY_BE_FORGOTTEN]: "true" } };
   }
 
@@ -180,7 +182,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
     const { attempts, maxBackoff } = this.#step.retry;
     // Count one pause for a step with endless attempts, because each repeat renews its keys.
     const pauses = maxBackoff * (attempts === Infinity ? 1 : attempts - 1);
-    const reserve = Math.max(MIN_KEY_RESERVE, this.#scope.parts.workflow.settings.retention);
+    const reserve = Math.max(MIN_KEY_RESERVE, this.#scope.dependencies.workflow.settings.retention);
     return Math.min(Math.ceil(pauses + reserve), MAX_TTL);
   }
 
@@ -190,7 +192,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
 
   /** Runs the step's work, and returns the journal entry to record. Never rejects. */
   async run(): Promise<JournalTaskEntry> {
-    const { parts: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
+    const { dependencies: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
     const { type, name, timeout } = this.#step;
     const ctx = new StepContext(this.#scope, this.#step, this);
     ctx.onProgress = this.#scope.onProgress;
@@ -255,7 +257,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
   }
 
   async #runWork(ctx: StepContext): Promise<unknown> {
-    const { parts: { workflow }, id, start, newKeys } = this.#scope;
+    const { dependencies: { workflow }, id, start, newKeys } = this.#scope;
     const { type, name, work, undo, output, failedAttemptCount } = this.#step;
     const stepKeyOf = (type: Step["type"]): string => {
       const newKeyCount = newKeys?.[`${type} ${name}`];
@@ -308,7 +310,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
   }
 
   #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): JournalTaskEntry {
-    const { clock, random } = this.#scope.parts.system;
+    const { clock, random } = this.#scope.dependencies.system;
     const { type, name, retry, failedAttemptCount } = this.#step;
     const time = Math.floor(clock.wall());
     // Make the step due immediately, so that it runs as soon as the run is resumed. The run record determines when a

@@ -47,9 +47,9 @@ const CHILD_CHECK_INTERVAL = { first: 60_000, longest: 86_400_000 } as const;
  */
 export function nextChildTask(
   calls: readonly ChildCall[],
-  { head: runRecord, isUndoing, now, until }:
+  { runRecord, isUndoing, now, until }:
     & Readonly<Record<"now" | "until", number>>
-    & { readonly head: RunRecord; readonly isUndoing: boolean },
+    & { readonly runRecord: RunRecord; readonly isUndoing: boolean },
 ): DueChildTask | undefined {
   if (calls.length === 0) return undefined;
   const unstartedCalls = calls.filter(({ child }) => child === undefined);

@@ -33,11 +33,11 @@ import { type ChildTask, MAX_CHILDREN_PER_TASK } from "./calls.ts";
 /** The parent run on whose children a child task works. */
 export interface ParentRunContext {
   /** The dependencies of the parent's engine. */
-  readonly parts: EngineDependencies;
+  readonly dependencies: EngineDependencies;
   /** The id under which the parent is stored. */
   readonly id: string;
   /** The parent's run record. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   /** The parent's first journal entry, which has the metadata and the account that its children inherit. */
   readonly start: JournalStartEntry;
   /** Whether the parent has failed or is canceled. */
@@ -107,12 +107,12 @@ async function start(parentRun: ParentRunContext, calls: readonly ChildCall[]): 
  * has at most one child with a limit, and no id twice.
  */
 function callsSharingCommit(
-  { parts: dependencies }: ParentRunContext,
+  { dependencies }: ParentRunContext,
   calls: readonly ChildCall[],
 ): readonly ChildCall[] {
   let bytes = 0;
   const endIndex = calls.findIndex(({ workflow, id, input }, index) =>
-    dependencies.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
+    dependencies.findSibling(workflow)?.dependencies.workflow.settings.limit !== undefined ||
     (id !== undefined && calls.findIndex((other) => other.id === id) < index) ||
     (bytes += input.length) > MAX_VALUE_BYTES / 2
   );
@@ -121,9 +121,9 @@ function callsSharingCommit(
 
 async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise<ChildTaskResult> {
   const {
-    parts: dependencies,
+    dependencies,
     id,
-    head: runRecord,
+    runRecord,
     start: { metadata, account, isCaused },
     storeCallOptions,
     now,
@@ -142,11 +142,11 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   }
   let input: CheckedInput;
   try {
-    input = await checkRunInput(engine.parts, decode(call.input), parent);
+    input = await checkRunInput(engine.dependencies, decode(call.input), parent);
   } catch (error) {
     return cannotBeginResult(call, reasonTextOf(error));
   }
-  const { runs, workflow: { member, settings } } = engine.parts;
+  const { runs, workflow: { member, settings } } = engine.dependencies;
   const starterAccount = runRecord.account ?? accountOfStartEntry(parentRun.start);
   const child: ChildRun = {
     workflow: member,
@@ -155,13 +155,13 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   };
   const childId = storedId(child.id, child.account);
   const openEntry: JournalTaskEntry = { ...callEntryOf(call, "open", now), child };
-  const existingRun = await runs.head(childId, storeCallOptions);
-  const isChildOfThisCall = existingRun?.head.parent?.call === tag;
+  const existingRun = await runs.read(childId, storeCallOptions);
+  const isChildOfThisCall = existingRun?.runRecord.parent?.call === tag;
   // A restore may have brought back the run record of an ended child without its result. Delete such a child, and start
   // it again.
-  const isLost = isChildOfThisCall && existingRun.head.ended !== undefined &&
+  const isLost = isChildOfThisCall && existingRun.runRecord.ended !== undefined &&
     await readRunEnd(runs, existingRun, storeCallOptions) === undefined;
-  if (existingRun?.head.deleting || isLost) await deleteRun(runs, existingRun);
+  if (existingRun?.runRecord.deleting || isLost) await deleteRun(runs, existingRun);
   else if (isChildOfThisCall) {
     return { journalEntries: [openEntry], notices: withNoticesFor(parentRun, [call]) };
   } else if (existingRun !== undefined) {
@@ -180,7 +180,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
     seed: tag,
     ...isCaused && { isCaused },
   } as const;
-  const newRunCommit = await prepareNewRun(engine.parts, {
+  const newRunCommit = await prepareNewRun(engine.dependencies, {
     ...input,
     id: childId,
     startEntry,
@@ -189,8 +189,8 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   });
   return {
     journalEntries: [openEntry],
-    steps: [...runs.replacing({ id: childId, revision: 0 }, newRunCommit.head), ...newRunCommit.steps],
-    onCommit: () => engine.worker.expectDueRun(newRunCommit.head.due),
+    steps: [...runs.replacing({ id: childId, revision: 0 }, newRunCommit.runRecord), ...newRunCommit.steps],
+    onCommit: () => engine.worker.expectDueRun(newRunCommit.runRecord.due),
   };
 }
 
@@ -227,7 +227,7 @@ async function collectChildResults(
   const runningTags = new Set(calls.filter((_, index) => results[index] === undefined).map(({ tag }) => tag));
   return {
     journalEntries,
-    notices: (parentRun.head.notices ?? []).filter(({ call }) => !runningTags.has(call)),
+    notices: (parentRun.runRecord.notices ?? []).filter(({ call }) => !runningTags.has(call)),
   };
 }
 
@@ -236,10 +236,10 @@ async function readChildResult(
   parentRun: ParentRunContext,
   call: ChildCall,
 ): Promise<JournalTaskEntry | undefined> {
-  const { parts: dependencies, isUndoing, storeCallOptions, now } = parentRun;
+  const { dependencies, isUndoing, storeCallOptions, now } = parentRun;
   const { workflow, id } = call.child!;
   const storedChild = await readChild(parentRun, call);
-  if (storedChild !== undefined && storedChild.head.ended === undefined) return undefined;
+  if (storedChild !== undefined && storedChild.runRecord.ended === undefined) return undefined;
   const childEnd = storedChild &&
     await readRunEnd(dependencies.runs.ofSibling(workflow), storedChild, storeCallOptions);
   if (childEnd === undefined) {
@@ -258,9 +258,9 @@ async function readChildResult(
   }
   if (childEnd.state === "done") return { ...callEntryOf(call, "ok", now), value: childEnd.value };
   const failure = childEnd.state === "failed"
-    ? { ...callEntryOf(call, "error", now), value: childEnd.value, reason: storedChild!.head.reason! }
+    ? { ...callEntryOf(call, "error", now), value: childEnd.value, reason: storedChild!.runRecord.reason! }
     : errorEntryOf(call, canceledError(id), now);
-  return { ...failure, child: call.child!, ...storedChild!.head.hasUndone && { hasUndone: true } };
+  return { ...failure, child: call.child!, ...storedChild!.runRecord.hasUndone && { hasUndone: true } };
 }
 
 /** Cancels children. The parent gets a notification for each child, because the child may have ended already. */
@@ -268,11 +268,11 @@ async function cancelChildren(
   parentRun: ParentRunContext,
   calls: readonly ChildCall[],
 ): Promise<ChildTaskResult> {
-  const { parts: dependencies, storeCallOptions, now } = parentRun;
+  const { dependencies, storeCallOptions, now } = parentRun;
   const uncancelable: string[] = [];
   await Promise.all(calls.map(async (call) => {
     const storedChild = await readChild(parentRun, call);
-    if (storedChild === undefined || storedChild.head.ended !== undefined) return;
+    if (storedChild === undefined || storedChild.runRecord.ended !== undefined) return;
     const { workflow, id } = call.child!;
     const engine = dependencies.findSibling(workflow);
     if (engine === undefined) {
@@ -302,7 +302,9 @@ async function checkChildren(
     await Promise.all(
       calls.slice(offset, offset + MAX_CHILDREN_PER_TASK).map(async (call) => {
         const storedChild = await readChild(parentRun, call);
-        if (storedChild === undefined || storedChild.head.ended !== undefined) endedOrLostCalls.push(call);
+        if (storedChild === undefined || storedChild.runRecord.ended !== undefined) {
+          endedOrLostCalls.push(call);
+        }
       }),
     );
   }
@@ -314,18 +316,20 @@ async function checkChildren(
  * the id after the child is deleted.
  */
 async function readChild(
-  { parts: dependencies, storeCallOptions }: ParentRunContext,
+  { dependencies, storeCallOptions }: ParentRunContext,
   { child, tag }: ChildCall,
 ): Promise<StoredRunRecord | undefined> {
-  const storedChild = await dependencies.runs.ofSibling(child!.workflow).head(
+  const storedChild = await dependencies.runs.ofSibling(child!.workflow).read(
     storedId(child!.id, child!.account),
     storeCallOptions,
   );
-  return storedChild?.head.parent?.call === tag && !storedChild.head.deleting ? storedChild : undefined;
+  return storedChild?.runRecord.parent?.call === tag && !storedChild.runRecord.deleting
+    ? storedChild
+    : undefined;
 }
 
 function withNoticesFor(
-  { head: { notices = [] }, now }: ParentRunContext,
+  { runRecord: { notices = [] }, now }: ParentRunContext,
   calls: readonly ChildCall[],
 ): readonly ChildNotification[] {
   return calls.reduce((all, { tag }) => withNotice(all, { call: tag, time: now }), notices);

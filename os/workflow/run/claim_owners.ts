@@ -37,7 +37,7 @@ export class ClaimOwners {
    * Requests the node that owns a run to read the run record again. This never rejects, because the owner also notices
    * the change when it next renews its lease.
    */
-  async notify({ id, head: { owner = "" } }: StoredRunRecord): Promise<void> {
+  async notify({ id, runRecord: { owner = "" } }: StoredRunRecord): Promise<void> {
     const { caller, registry, log } = this.#context;
     const { service, member } = this.#workflow;
     const address = owner.replace(/^[^@]*@?/, "");

@@ -34,13 +34,13 @@ for (const address of ["", "@127.0.0.1:1"]) {
   test(`the owner UUID${address} is not called, and learns of a cancellation from the store`, async () => {
     await using world = new WorkflowWorld({ polls: true });
     const { owner, other, step } = await stepOnOwner(world);
-    const claim = world.head().owner;
-    world.changeHead({ owner: claim.split("@")[0] + address });
+    const claim = world.runRecord().owner;
+    world.changeRunRecord({ owner: claim.split("@")[0] + address });
     owner.operations.length = 0;
     await world.until(other.run().cancel());
     await world.clock.advance(100);
     assert.deepEqual([owner.operations, step.isAborted], [[], false]);
-    world.changeHead({ owner: claim });
+    world.changeRunRecord({ owner: claim });
     assert.equal(await world.state(other.run(), 3_500), "canceled");
   });
 }

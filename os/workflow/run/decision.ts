@@ -39,15 +39,15 @@ export interface RunSituation {
   readonly conclusion: MethodConclusion | undefined;
   /** The run record as the owner last saw it. */
   readonly runRecord: RunRecord;
-  /** The size of the journal. The count `facts` leaves out the entries of failed attempts that are retried. */
-  readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
+  /** The size of the journal. `entryCount` leaves out the entries of failed attempts that are retried. */
+  readonly size: Readonly<Record<"entryCount" | "batchCount" | "bytes", number>>;
   /** The attempts that are running, or whose results are not recorded yet, by step name. */
-  readonly activeAttemptsByStep: ReadonlyMap<
+  readonly activeAttempts: ReadonlyMap<
     string,
     Pick<RunningAttempt, "blocksRun" | "needsOperator" | "hasUnknownOutcome">
   >;
   /** The journal entries of finished attempts that are not recorded yet, oldest first. */
-  readonly finishedAttemptEntries: readonly JournalTaskEntry[];
+  readonly finishedEntries: readonly JournalTaskEntry[];
   /** A problem that a child task has found, and that a deploy or an operator must fix. */
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
@@ -89,21 +89,21 @@ export interface Decision extends EntriesToRecord {
 }
 
 /**
- * A run fails or is blocked when its journal reaches this number of entries (`facts`) or bytes. Its undos may then add
+ * A run fails or is blocked when its journal reaches this number of entries or bytes. Its undos may then add
  * the same amount again.
  */
-export const MAX_JOURNAL_SIZE = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
+export const MAX_JOURNAL_SIZE = { entryCount: 10_000, bytes: 16 * 2 ** 20 } as const;
 const FULL_JOURNAL_MESSAGE =
-  `The journal has reached its limit of ${MAX_JOURNAL_SIZE.facts} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
+  `The journal has reached its limit of ${MAX_JOURNAL_SIZE.entryCount} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
 /**
- * A commit is full after this many journal entries (`facts`) or bytes of values. This keeps the stored batch below 900
+ * A commit is full after this many journal entries or bytes of values. This keeps the stored batch below 900
  * kB.
  */
-const COMMIT_LIMITS = { facts: 64, bytes: 256 * 1_024 } as const;
+const COMMIT_LIMITS = { entryCount: 64, bytes: 256 * 1_024 } as const;
 
 /** Returns the fraction of the maximum journal size that a run has used. 1 means that the journal is full. */
-export function journalUsageOf({ facts, bytes }: RunSituation["size"]): number {
-  return Math.max(facts / MAX_JOURNAL_SIZE.facts, bytes / MAX_JOURNAL_SIZE.bytes);
+export function journalUsageOf({ entryCount, bytes }: RunSituation["size"]): number {
+  return Math.max(entryCount / MAX_JOURNAL_SIZE.entryCount, bytes / MAX_JOURNAL_SIZE.bytes);
 }
 
 /** Returns what to do next. */
@@ -113,8 +113,8 @@ export function decide(situation: RunSituation): Decision {
     replay: { problem },
     conclusion = problem === undefined ? undefined : { as: "bug", reason: problem },
     runRecord,
-    activeAttemptsByStep: activeAttempts,
-    finishedAttemptEntries: finishedEntries,
+    activeAttempts,
+    finishedEntries,
     now,
   } = situation;
   if (replay.mismatchReason !== undefined) {
@@ -177,8 +177,8 @@ function blockForFault(
     replay,
     runRecord,
     size,
-    activeAttemptsByStep: activeAttempts,
-    finishedAttemptEntries: finishedEntries,
+    activeAttempts,
+    finishedEntries,
     now,
   }: RunSituation,
 ): Decision | undefined {
@@ -212,7 +212,7 @@ function blockForFault(
       otherFailedSteps(faultsNeedingOperator[0], replay.tasks(), faults),
     );
     const blockedRecord = blockedByAttempt(activeRecord, faultsNeedingOperator[0], {
-      lead: prefix,
+      prefix,
       advice,
       now,
     });
@@ -224,8 +224,8 @@ function blockForFault(
 function blockedByAttempt(
   runRecord: RunRecord,
   attempt: JournalTaskEntry,
-  { lead: prefix = `An attempt of ${taskLabelOf(attempt)} has failed: `, advice = "", now }: {
-    readonly lead?: string;
+  { prefix = `An attempt of ${taskLabelOf(attempt)} has failed: `, advice = "", now }: {
+    readonly prefix?: string;
     readonly advice?: string;
     readonly now: number;
   },
@@ -240,8 +240,8 @@ function blockForCall(
     replay,
     runRecord,
     callFault,
-    activeAttemptsByStep: activeAttempts,
-    finishedAttemptEntries: finishedEntries,
+    activeAttempts,
+    finishedEntries,
     now,
   }: RunSituation,
 ): Decision | undefined {
@@ -266,8 +266,8 @@ function decideUndo(situation: RunSituation): Decision {
     replay,
     runRecord,
     size,
-    activeAttemptsByStep: activeAttempts,
-    finishedAttemptEntries: finishedEntries,
+    activeAttempts,
+    finishedEntries,
     now,
   } = situation;
   const [firstFinishedEntry] = finishedEntries;
@@ -279,7 +279,7 @@ function decideUndo(situation: RunSituation): Decision {
     ) {
       const prefix = `The last attempt of ${taskLabelOf(firstFinishedEntry)} has failed: `;
       const blockedRecord = blockedByAttempt(runRecord, firstFinishedEntry, {
-        lead: prefix,
+        prefix,
         advice: hasUnknownOutcome ? noEffectAdvice(firstFinishedEntry) : "",
         now,
       });
@@ -306,8 +306,8 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   const {
     replay,
     runRecord,
-    activeAttemptsByStep: activeAttempts,
-    finishedAttemptEntries: finishedEntries,
+    activeAttempts,
+    finishedEntries,
     isStopping,
     now,
   } = situation;
@@ -322,7 +322,7 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   const calls = tasks.filter((task) => task.type === "call");
   const isUndoing = replay.undoStartEntry !== undefined;
   const { childTask, dueAt: childTaskAt = Infinity } =
-    nextChildTask(calls, { head: runRecord, isUndoing, now, until: endedPause?.endedAt ?? Infinity }) ?? {};
+    nextChildTask(calls, { runRecord, isUndoing, now, until: endedPause?.endedAt ?? Infinity }) ?? {};
   if (childTaskAt <= now && !isStopping && finishedEntries.every(({ time }) => time > childTaskAt)) {
     // Record new sleeps and waits before the child task, so that they begin when the method requests them, however long
     // the child tasks take.
@@ -403,7 +403,7 @@ function restart(
     recordOnRelease: restartedRunRecord(runRecord, {
       ...restart,
       format: 3,
-      firstEntry: size.entries,
+      firstEntry: size.batchCount,
       due: now,
     }),
   };
@@ -422,7 +422,7 @@ function decideEnd(
         reason,
         reasonFields,
         ended: now,
-        lastEntry: size.entries,
+        lastEntry: size.batchCount,
         retention,
       }),
       ...hasUndone && { hasUndone },
@@ -435,12 +435,12 @@ function earliestDeadlineOf(tasks: readonly Task[], now: number): number {
 }
 
 /** Returns as many of the first journal entries as fit into one commit. */
-export function firstCommitBatchOf(facts: readonly JournalTaskEntry[]): JournalTaskEntry[] {
+export function firstCommitBatchOf(journalEntries: readonly JournalTaskEntry[]): JournalTaskEntry[] {
   const batch: JournalTaskEntry[] = [];
   let bytes = 0;
-  for (const journalEntry of facts) {
+  for (const journalEntry of journalEntries) {
     bytes += journalEntry.value?.length ?? 0;
-    if (batch.push(journalEntry) === COMMIT_LIMITS.facts || bytes >= COMMIT_LIMITS.bytes) break;
+    if (batch.push(journalEntry) === COMMIT_LIMITS.entryCount || bytes >= COMMIT_LIMITS.bytes) break;
   }
   return batch;
 }

@@ -169,8 +169,8 @@ export async function findUnmarkedEndedRuns(
   entries: readonly KvEntry[],
 ): Promise<ReadonlySet<KvEntry>> {
   const possiblyLive = entries.filter(({ value }) => !isMarkedAsEnded(value));
-  const records = await Promise.all(possiblyLive.map(({ key }) => runs.head(idOfKey(key))));
-  return new Set(possiblyLive.filter((_, position) => records[position]?.head.ended !== undefined));
+  const records = await Promise.all(possiblyLive.map(({ key }) => runs.read(idOfKey(key))));
+  return new Set(possiblyLive.filter((_, position) => records[position]?.runRecord.ended !== undefined));
 }
 
 /**
@@ -184,10 +184,10 @@ export function dueKeyRepairSteps(
   stored: StoredRunRecord | undefined,
 ): KvStep[] {
   const id = idOfKey(entry.key);
-  const dueAt = stored?.head.due;
+  const dueAt = stored?.runRecord.due;
   const correctSteps = dueAt === undefined
     ? []
-    : [{ key: runs.keys.due(dueAt, id), value: runIndexValueOf(stored!.head) }];
+    : [{ key: runs.keys.due(dueAt, id), value: runIndexValueOf(stored!.runRecord) }];
   return [
     runs.unchangedStep(stored ?? { id, revision: 0 }),
     {

@@ -43,7 +43,7 @@ import { isDeliberate, planRunBlock } from "./uncaught_faults.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
-export interface ExecutionOptions extends Pick<AttemptScope, "parts" | "host"> {
+export interface ExecutionOptions extends Pick<AttemptScope, "dependencies" | "host"> {
   /** Whether the run should be parked as soon as its running steps have ended. */
   readonly isStopping: () => boolean;
 }
@@ -81,30 +81,30 @@ export class Execution {
   /** The latest progress that a step has reported, as JSON, unless it has been recorded. */
   #newProgress: string | undefined;
   #progressRecordedAt = -Infinity;
-  #isHeadStale = false;
+  #isRunRecordStale = false;
   #isAbandoned = false;
   readonly #replayCompletion = Promise.withResolvers<void>();
   /** Settles when {@link Execution.run} has ended. */
   readonly #releaseCompletion = Promise.withResolvers<void>();
 
   constructor(options: ExecutionOptions, { claim, journal, parked }: ClaimedRun) {
-    const { parts: dependencies, host, isStopping } = options;
+    const { dependencies, host, isStopping } = options;
     this.#options = options;
     this.#id = claim.id;
     this.#ownership = new RunOwnership(
-      { parts: dependencies, isStopping, onLapse: (error) => this.#onLeaseExpired(error) },
+      { dependencies, isStopping, onLeaseExpired: (error) => this.#onLeaseExpired(error) },
       claim,
       journal,
     );
-    this.#unappliedEntries = parked?.unapplied.concat(journal.facts) ?? journal.facts;
-    this.#areEntriesNew = journal.skippedEntryCount === 0 && journal.facts.length === 1;
+    this.#unappliedEntries = parked?.unapplied.concat(journal.journalEntries) ?? journal.journalEntries;
+    this.#areEntriesNew = journal.skippedEntryCount === 0 && journal.journalEntries.length === 1;
     const log = this.#log;
     this.#replay = parked?.replay ?? new Replay({
       workflow: dependencies.workflow,
       method: host.method,
       id: publicId(claim.id),
-      version: claim.head.version,
-      firstClaimedAt: claim.head.begun,
+      version: claim.runRecord.version,
+      firstClaimedAt: claim.runRecord.begun,
       log,
       runInOwnTick: createMethodTickRunner(dependencies, log),
     });
@@ -119,7 +119,7 @@ export class Execution {
 
   /** The run record as this node last saw it. */
   get runRecord(): RunRecord {
-    return this.#ownership.head;
+    return this.#ownership.runRecord;
   }
 
   /**
@@ -150,7 +150,7 @@ export class Execution {
 
   /** Makes the execution read the run record again immediately, because a call to this node has changed it. */
   refresh(): void {
-    this.#isHeadStale = true;
+    this.#isRunRecordStale = true;
     this.#wakeup.raise();
   }
 
@@ -181,16 +181,16 @@ export class Execution {
   }
 
   get #log(): Logger {
-    return this.#options.parts.log.with({ run: publicId(this.#id) });
+    return this.#options.dependencies.log.with({ run: publicId(this.#id) });
   }
 
   #reportLoss(): void {
-    if (!this.#ownership.hasLapsed()) {
+    if (!this.#ownership.hasExpired()) {
       return this.#log.info("the run has been taken over, parked or ended meanwhile");
     }
     this.#log.warn(
       "the run has been taken over, because its lease was not renewed in time; if a step blocks the process, raise the option lease",
-      { lease: this.#options.parts.workflow.settings.lease },
+      { lease: this.#options.dependencies.workflow.settings.lease },
     );
   }
 
@@ -210,14 +210,14 @@ export class Execution {
   }
 
   async #runRound(): Promise<void> {
-    const { parts: dependencies, isStopping } = this.#options;
+    const { dependencies, isStopping } = this.#options;
     const { workflow, pause, system: { clock } } = dependencies;
     const ownership = this.#ownership;
     const replay = this.#replay;
     await this.#applyRecordedEntries();
     this.#wakeup.clear();
-    if (this.#isHeadStale) {
-      this.#isHeadStale = false;
+    if (this.#isRunRecordStale) {
+      this.#isRunRecordStale = false;
       await ownership.refresh();
     }
     if (replay.outcome !== undefined) this.#conclusion ??= await this.#concludeMethod(replay.outcome);
@@ -232,8 +232,8 @@ export class Execution {
       conclusion: this.#conclusion,
       runRecord: this.runRecord,
       size: ownership.size,
-      activeAttemptsByStep: this.#activeAttempts,
-      finishedAttemptEntries: this.#finishedEntries,
+      activeAttempts: this.#activeAttempts,
+      finishedEntries: this.#finishedEntries,
       callFault: this.#callFault,
       version: workflow.settings.version,
       isStopping: isStopping() || pause.isPaused,
@@ -270,7 +270,7 @@ export class Execution {
   #untilProgressIsDue(): number {
     return this.#newProgress === undefined
       ? Infinity
-      : this.#progressRecordedAt + PROGRESS_INTERVAL - this.#options.parts.system.clock.now();
+      : this.#progressRecordedAt + PROGRESS_INTERVAL - this.#options.dependencies.system.clock.now();
   }
 
   #onProgress(json: string): void {
@@ -287,7 +287,7 @@ export class Execution {
     for (const [index, journalEntry] of this.#unappliedEntries.entries()) {
       if (this.#isAbandoned) return;
       if (index > 0 && this.#ownership.untilRenewal() <= 0) {
-        await this.#ownership.commit({ facts: [], head: this.runRecord });
+        await this.#ownership.commit({ journalEntries: [], runRecord: this.runRecord });
       }
       await this.#replay.apply(journalEntry, this.#areEntriesNew);
     }
@@ -296,37 +296,39 @@ export class Execution {
   }
 
   async #concludeMethod(outcome: MethodOutcome): Promise<MethodConclusion> {
-    const { parts: dependencies, host } = this.#options;
+    const { dependencies, host } = this.#options;
     const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.runRecord) &&
       !this.#replay.thrownErrors.every(({ error }) => isDeliberate(error));
     return isFault ? { as: "fault" } : await conclusionOf(outcome, dependencies.workflow, host.service);
   }
 
   async #blockForThrown(now: number): Promise<void> {
-    const { parts: dependencies, host: { method } } = this.#options;
+    const { dependencies, host: { method } } = this.#options;
     const run = {
-      parts: dependencies,
+      dependencies,
       method,
       id: this.#id,
-      head: this.runRecord,
+      runRecord: this.runRecord,
       replay: this.#replay,
       now,
     };
     const journal = await this.#ownership.retryWhileStoreIsDown(() =>
-      dependencies.runs.journal(run.id, run.head)
+      dependencies.runs.journal(run.id, run.runRecord)
     );
-    const { entries, runRecord } = await planRunBlock(run, journal);
-    for (const replacedBatch of entries.slice(0, -1)) {
-      if (!await this.#ownership.commit({ facts: [], replacedBatch })) return;
+    const { batches, runRecord } = await planRunBlock(run, journal);
+    for (const replacedBatch of batches.slice(0, -1)) {
+      if (!await this.#ownership.commit({ journalEntries: [], replacedBatch })) return;
     }
-    if (!await this.#ownership.commit({ facts: [], replacedBatch: entries.at(-1), head: runRecord })) return;
+    if (!await this.#ownership.commit({ journalEntries: [], replacedBatch: batches.at(-1), runRecord })) {
+      return;
+    }
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
   }
 
   #beginStep(step: Step): void {
-    const { parts: dependencies, host } = this.#options;
+    const { dependencies, host } = this.#options;
     const attempt = new RunningAttempt({
-      parts: dependencies,
+      dependencies,
       host,
       id: this.#id,
       start: this.#replay.start!,
@@ -350,9 +352,9 @@ export class Execution {
     const { runRecord } = this;
     const { start, undoStartEntry } = this.#replay;
     const parentRun = {
-      parts: this.#options.parts,
+      dependencies: this.#options.dependencies,
       id: this.#id,
-      head: runRecord,
+      runRecord,
       start: start!,
       isUndoing: undoStartEntry !== undefined,
       now,
@@ -381,8 +383,9 @@ export class Execution {
     runRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
   ): Promise<void> {
-    const { endNotifier, workflow: { settings: { retention } }, system: { clock } } = this.#options.parts;
-    const { entries } = this.#ownership.size;
+    const { endNotifier, workflow: { settings: { retention } }, system: { clock } } =
+      this.#options.dependencies;
+    const { batchCount } = this.#ownership.size;
     const journalEntries = [...decidedEntries];
     const steps = [...extraSteps];
     if (receivedSignal !== undefined) {
@@ -395,21 +398,21 @@ export class Execution {
       }
       journalEntries.push({ ...journalEntries.pop()!, value });
       if (this.runRecord.restarts !== undefined) {
-        steps.push(dropSignalDataStep(entry!, { spentBy: entries, retention }));
+        steps.push(dropSignalDataStep(entry!, { spentBy: batchCount, retention }));
       }
     }
     const usageBefore = journalUsageOf(this.#ownership.size);
     const progress = this.#newProgress;
-    const head = runRecord && progress !== undefined ? { ...runRecord, progress } : runRecord;
-    if (!await this.#ownership.commit({ facts: journalEntries, head, steps })) return;
-    if (head !== runRecord) {
+    const recordWithProgress = runRecord && progress !== undefined ? { ...runRecord, progress } : runRecord;
+    if (!await this.#ownership.commit({ journalEntries, runRecord: recordWithProgress, steps })) return;
+    if (recordWithProgress !== runRecord) {
       this.#progressRecordedAt = clock.now();
       if (this.#newProgress === progress) this.#newProgress = undefined;
     }
     this.#unappliedEntries = journalEntries;
     this.#areEntriesNew = true;
     if (journalEntries[0]?.kind === "start") {
-      this.#restartBatchPosition = { index: entries, revision: this.#ownership.lastRevision };
+      this.#restartBatchPosition = { index: batchCount, revision: this.#ownership.lastRevision };
     }
     // Clear the fault, so that the undos proceed without the child that could not be started.
     if (journalEntries[0]?.kind === "undo") this.#callFault = undefined;
@@ -420,9 +423,10 @@ export class Execution {
       this.#activeAttempts.has(journalEntry.name)
     );
     if (usageBefore < 0.5 && journalUsageOf(this.#ownership.size) >= 0.5) {
+      const { size } = this.#ownership;
       this.#log.warn(
         "the journal of a run has half of its largest size; return flow.restart(…), or start a successor",
-        this.#ownership.size,
+        { facts: size.entryCount, entries: size.batchCount, bytes: size.bytes },
       );
     }
     if (runRecord === undefined || runRecord.owner !== undefined) return;
@@ -433,7 +437,7 @@ export class Execution {
   }
 
   #readSignalEntry({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
-    const { runs } = this.#options.parts;
+    const { runs } = this.#options.dependencies;
     const key = runs.keys.under("in", this.#id) + digest;
     return this.#ownership.retryWhileStoreIsDown((storeCallOptions) => runs.get(key, storeCallOptions));
   }
@@ -465,7 +469,11 @@ export class Execution {
     this.#wakeup.raise();
     await this.#releaseCompletion.promise;
     if (this.runRecord.state !== "waiting") return;
-    const runRecord = blockedRunRecord(this.runRecord, reason, this.#options.parts.system.clock.wall());
+    const runRecord = blockedRunRecord(
+      this.runRecord,
+      reason,
+      this.#options.dependencies.system.clock.wall(),
+    );
     await this.#record({}, runRecord).catch((error) =>
       this.#log.error("a run cannot go on", { reason, error })
     );

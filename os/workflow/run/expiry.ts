@@ -126,17 +126,17 @@ export class ExpiredRunSweeper {
   /** Returns the steps that delete the run of a due key, or that extend its retention. */
   async #expiryStepsOf(entry: KvEntry): Promise<readonly KvStep[]> {
     const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
-    const storedRun = await runs.head(idOfKey(entry.key));
-    if (storedRun?.head.ended === undefined || storedRun.head.due !== timeOfDueKey(entry.key)) {
+    const storedRun = await runs.read(idOfKey(entry.key));
+    if (storedRun?.runRecord.ended === undefined || storedRun.runRecord.due !== timeOfDueKey(entry.key)) {
       // Leave the key of a live run to the scan for due runs. But repair a key that is marked as ended here, because
       // that scan skips it.
-      if (!isMarkedAsEnded(entry.value) && storedRun?.head.ended === undefined) return [];
+      if (!isMarkedAsEnded(entry.value) && storedRun?.runRecord.ended === undefined) return [];
       if ((await runs.get(entry.key))?.revision !== entry.revision) return [];
       await runs.commit(dueKeyRepairSteps(runs, entry, storedRun));
-      this.#options.onDue(storedRun?.head.due ?? Infinity);
+      this.#options.onDue(storedRun?.runRecord.due ?? Infinity);
       return [];
     }
-    const { head: runRecord } = storedRun;
+    const { runRecord } = storedRun;
     // Compute the expiry again, because the retention may have been raised since the run ended.
     let retainUntil = runRecord.deleting ? -Infinity : runRecord.ended! + retention;
     if (
@@ -149,7 +149,7 @@ export class ExpiredRunSweeper {
       return runs.replacing(storedRun, { ...runRecord, due: toDueTime(retainUntil) });
     }
     const deletion = await prepareDeletionCommit(runs, storedRun);
-    if (deletion.head === undefined) return deletion.steps;
+    if (deletion.runRecord === undefined) return deletion.steps;
     await deleteRun(runs, storedRun);
     return [];
   }

@@ -56,7 +56,7 @@ for (const byRelease of [false, true]) {
       const head = { version: 1, due, ...fields };
       const value = byRelease ? encode(1) : runIndexValueOf(head);
       world.memory.commit([{ key: `muon.flow/due/shop/order/${`${due}`.padStart(16, "0")}/${id}`, value }]);
-      world.changeHead(head, id);
+      world.changeRunRecord(head, id);
     };
     for (let n = 0; n < 1_500; n++) store(`r${n}`, now - 90_000, { state: "done", ended: 1 });
     assert.equal((await ask(world, { action: "summary" })).overdue, 0);

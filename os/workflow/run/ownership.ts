@@ -25,9 +25,9 @@ export interface RunClaim extends StoredRunRecord {
 /** What the owner of a run writes in one commit. */
 export interface OwnerCommit {
   /** The entries to add to the journal. */
-  readonly facts: readonly JournalEntry[];
+  readonly journalEntries: readonly JournalEntry[];
   /** The new run record. If it has an owner, the lease is renewed. @default {the run record is unchanged} */
-  readonly head?: RunRecord | undefined;
+  readonly runRecord?: RunRecord | undefined;
   /** An existing journal batch to overwrite. Such a commit adds no journal entries. */
   readonly replacedBatch?: JournalBatch | undefined;
   /** Further steps of the commit. */
@@ -37,11 +37,11 @@ export interface OwnerCommit {
 /** Options of {@link RunOwnership}. */
 export interface OwnershipOptions {
   /** The dependencies of the workflow's engine. */
-  readonly parts: EngineDependencies;
+  readonly dependencies: EngineDependencies;
   /** Whether the node is stopping, and so waits for the store only while the lease lasts. */
   readonly isStopping: () => boolean;
   /** Called if the store is still unreachable when the lease expires. Another node may then take over the run. */
-  readonly onLapse: (error: unknown) => void;
+  readonly onLeaseExpired: (error: unknown) => void;
 }
 
 /** Thrown if the run no longer belongs to this node. */
@@ -63,12 +63,12 @@ export class RunOwnership {
   readonly #storeCallOptions: WorkflowStoreCall;
   #storedRun: StoredRunRecord;
   #renewedAt: number;
-  #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
+  #size: { readonly entryCount: number; readonly batchCount: number; readonly bytes: number };
   #lastRevision: number;
-  #lastEntry: Uint8Array;
+  #lastBatch: Uint8Array;
 
   constructor(options: OwnershipOptions, claim: RunClaim, journal: Journal) {
-    const { parts: dependencies } = options;
+    const { dependencies } = options;
     this.#options = options;
     this.#runs = dependencies.runs;
     this.#clock = dependencies.system.clock;
@@ -82,27 +82,27 @@ export class RunOwnership {
     this.#storedRun = claim;
     this.#renewedAt = claim.sentAt;
     this.#size = {
-      facts: journal.skippedEntryCount + countLimitedEntries(journal.facts),
-      entries: journal.entries,
+      entryCount: journal.skippedEntryCount + countLimitedEntries(journal.journalEntries),
+      batchCount: journal.batchCount,
       bytes: journal.bytes,
     };
     this.#lastRevision = journal.revision;
-    this.#lastEntry = journal.last;
+    this.#lastBatch = journal.last;
   }
 
   /** The run record as this node last saw it. */
-  get head(): RunRecord {
-    return this.#storedRun.head;
+  get runRecord(): RunRecord {
+    return this.#storedRun.runRecord;
   }
 
   /** The size of the journal. */
-  get size(): Readonly<Record<"facts" | "entries" | "bytes", number>> {
+  get size(): Readonly<Record<"entryCount" | "batchCount" | "bytes", number>> {
     return this.#size;
   }
 
   /** Where the journal ends. */
   get journalEnd(): JournalEnd {
-    return { ...this.#size, last: this.#lastEntry };
+    return { ...this.#size, last: this.#lastBatch };
   }
 
   /** The revision of the journal's last batch. */
@@ -124,7 +124,7 @@ export class RunOwnership {
   }
 
   /** Whether the lease has expired. The run still belongs to this node until another node claims it. */
-  hasLapsed(): boolean {
+  hasExpired(): boolean {
     return this.#leaseLeft() <= 0;
   }
 
@@ -135,9 +135,11 @@ export class RunOwnership {
    */
   async refresh(): Promise<void> {
     const storedRun = await this.retryWhileStoreIsDown((storeCallOptions) =>
-      this.#runs.head(this.#storedRun.id, storeCallOptions)
+      this.#runs.read(this.#storedRun.id, storeCallOptions)
     );
-    if (this.head.owner === undefined || storedRun?.head.owner !== this.head.owner) throw new LostRun();
+    if (this.runRecord.owner === undefined || storedRun?.runRecord.owner !== this.runRecord.owner) {
+      throw new LostRun();
+    }
     this.#storedRun = storedRun;
   }
 
@@ -147,15 +149,15 @@ export class RunOwnership {
    * @throws {LostRun}
    */
   commit(change: OwnerCommit): Promise<boolean> {
-    const { limiters } = this.#options.parts;
-    const { gate, parent } = this.head;
-    const { head: runRecord } = change;
+    const { limiters } = this.#options.dependencies;
+    const { gate, parent } = this.runRecord;
+    const { runRecord } = change;
     if (runRecord?.ended === undefined) return this.#commit(change, change.steps ?? []);
     const commitEnd = async (): Promise<boolean> =>
       await this.#commit(
         change,
         await this.retryWhileStoreIsDown(async (storeCallOptions) => [
-          ...await limiters.prepareExit(this.head),
+          ...await limiters.prepareExit(this.runRecord),
           ...await parentNotificationSteps(this.#runs, runRecord, storeCallOptions),
         ]),
       );
@@ -172,16 +174,16 @@ export class RunOwnership {
    * nodes may be cut off, too.
    */
   async retryWhileStoreIsDown<T>(operation: (storeCallOptions: WorkflowStoreCall) => Promise<T>): Promise<T> {
-    const { isStopping, onLapse } = this.#options;
+    const { isStopping, onLeaseExpired } = this.#options;
     for (let isReported = false;;) {
       try {
         return await operation(this.#storeCallOptions);
       } catch (error) {
         const isLeaseExpiring = this.#leaseLeft() <= RETRY_DELAY;
-        const mustStop = this.head.owner === undefined || (isLeaseExpiring && isStopping()) ||
+        const mustStop = this.runRecord.owner === undefined || (isLeaseExpiring && isStopping()) ||
           this.#runs.store.closed;
         if (mustStop || !isRetryable(error)) throw error;
-        if (isLeaseExpiring && !isReported) onLapse(error);
+        if (isLeaseExpiring && !isReported) onLeaseExpired(error);
         isReported ||= isLeaseExpiring;
         await sleep(this.#clock, RETRY_DELAY);
       }
@@ -191,23 +193,25 @@ export class RunOwnership {
   async #commit(change: OwnerCommit, extraSteps: readonly KvStep[]): Promise<boolean> {
     const runs = this.#runs;
     const { id } = this.#storedRun;
-    const { facts, entries, bytes } = this.#size;
+    const { entryCount, batchCount, bytes } = this.#size;
     const sentAt = this.#clock.now();
-    const entry = change.facts.length === 0 ? undefined : runs.appending(id, entries, change.facts);
-    const isRestart = change.facts[0]?.kind === "start";
+    const entry = change.journalEntries.length === 0
+      ? undefined
+      : runs.appending(id, batchCount, change.journalEntries);
+    const isRestart = change.journalEntries[0]?.kind === "start";
     const mebibytes = Math.floor(((isRestart ? 0 : bytes) + (entry?.value.length ?? 0)) / 2 ** 20) ||
       undefined;
-    const recordWithSize = mebibytes === this.head.mebibytes
-      ? change.head
-      : { ...change.head ?? this.head, mebibytes };
+    const recordWithSize = mebibytes === this.runRecord.mebibytes
+      ? change.runRecord
+      : { ...change.runRecord ?? this.runRecord, mebibytes };
     const runRecord = recordWithSize?.owner === undefined ? recordWithSize : {
       ...recordWithSize,
       due: Math.ceil(this.#clock.wall() + leaseDurationOf(recordWithSize, this.#configuredLease)),
     };
-    const lastKey = runs.keys.log(id, entries - 1);
+    const lastKey = runs.keys.log(id, batchCount - 1);
     const { replacedBatch } = change;
     const rewriteStep = replacedBatch &&
-      { key: runs.keys.log(id, replacedBatch.index), value: encode(replacedBatch.facts) };
+      { key: runs.keys.log(id, replacedBatch.index), value: encode(replacedBatch.journalEntries) };
     const lastRewrite = rewriteStep?.key === lastKey ? rewriteStep : undefined;
     const steps = [
       ...runRecord === undefined
@@ -229,21 +233,21 @@ export class RunOwnership {
       revision = await this.#revisionIfWritten(entry);
       if (revision === undefined) return false;
     } else if (runRecord !== undefined) {
-      this.#storedRun = { id, head: runRecord, revision };
+      this.#storedRun = { id, runRecord, revision };
       this.#renewedAt = sentAt;
     }
     if (lastRewrite !== undefined) {
       this.#lastRevision = revision;
-      this.#lastEntry = lastRewrite.value;
+      this.#lastBatch = lastRewrite.value;
     }
     if (entry !== undefined) {
       this.#size = {
-        facts: facts + countLimitedEntries(change.facts),
-        entries: entries + 1,
+        entryCount: entryCount + countLimitedEntries(change.journalEntries),
+        batchCount: batchCount + 1,
         bytes: bytes + entry.value.length,
       };
       this.#lastRevision = revision;
-      this.#lastEntry = entry.value;
+      this.#lastBatch = entry.value;
     }
     return true;
   }
@@ -253,9 +257,9 @@ export class RunOwnership {
    * If so, returns the batch's revision.
    */
   async #revisionIfWritten(entry: { readonly value: Uint8Array } | undefined): Promise<number | undefined> {
-    const { entries } = this.#size;
+    const { batchCount } = this.#size;
     const [lastBatch, nextBatch] = await Promise.all(
-      [entries - 1, entries].map((index) =>
+      [batchCount - 1, batchCount].map((index) =>
         this.retryWhileStoreIsDown((storeCallOptions) =>
           this.#runs.get(this.#runs.keys.log(this.#storedRun.id, index), storeCallOptions)
         )
@@ -274,7 +278,7 @@ export class RunOwnership {
   }
 
   get #leaseDuration(): number {
-    return leaseDurationOf(this.head, this.#configuredLease);
+    return leaseDurationOf(this.runRecord, this.#configuredLease);
   }
 
   /**
@@ -284,7 +288,7 @@ export class RunOwnership {
   #leaseLeft(): number {
     return Math.min(
       this.#renewedAt + this.#leaseDuration - this.#clock.now(),
-      (this.head.due ?? 0) - this.#clock.wall(),
+      (this.runRecord.due ?? 0) - this.#clock.wall(),
     );
   }
 }
@@ -293,6 +297,6 @@ export class RunOwnership {
  * Counts journal entries toward the size limit. Failed attempts that are retried do not count, or else an outage would
  * fill the journal. The byte limit still applies to them.
  */
-function countLimitedEntries(facts: readonly JournalEntry[]): number {
-  return facts.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
+function countLimitedEntries(journalEntries: readonly JournalEntry[]): number {
+  return journalEntries.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
 }

@@ -30,23 +30,27 @@ async function claimedRun() {
     },
   };
   const runs = new RunStore({ use: async (work) => await work(kv, {}) }, keys);
-  const head = { state: "running", version: 1, inbox: [], owner: "own", due: clock.wall() + LEASE };
+  const runRecord = { state: "running", version: 1, inbox: [], owner: "own", due: clock.wall() + LEASE };
   const revision = memory.commit([
-    ...runs.replacing({ id: "1", revision: 0 }, head),
+    ...runs.replacing({ id: "1", revision: 0 }, runRecord),
     runs.appending("1", 0, [{ kind: "start", time: 0 }]),
   ]);
-  const parts = { runs, system: { clock }, workflow: { settings: { lease: LEASE } } };
-  const claim = { id: "1", head, revision, sentAt: clock.now() };
+  const dependencies = { runs, system: { clock }, workflow: { settings: { lease: LEASE } } };
+  const claim = { id: "1", runRecord, revision, sentAt: clock.now() };
   const world = {
     clock,
     runs,
     losesResponse: false,
-    owner: new RunOwnership({ parts, isStopping: () => false, onLapse() {} }, claim, await runs.journal("1")),
-    changeHead: (fields) =>
-      memory.commit([{ key: keys.of("run", "1"), value: encodeRunRecord({ ...head, ...fields }) }]),
-    deleteHead: () => memory.commit([{ key: keys.of("run", "1"), value: null }]),
+    owner: new RunOwnership(
+      { dependencies, isStopping: () => false, onLeaseExpired() {} },
+      claim,
+      await runs.journal("1"),
+    ),
+    changeRunRecord: (fields) =>
+      memory.commit([{ key: keys.of("run", "1"), value: encodeRunRecord({ ...runRecord, ...fields }) }]),
+    deleteRunRecord: () => memory.commit([{ key: keys.of("run", "1"), value: null }]),
     putEntry: (index, value) => memory.commit([{ key: keys.log("1", index), value }]),
-    names: async () => (await runs.journal("1")).facts.slice(1).map(({ name }) => name),
+    names: async () => (await runs.journal("1")).journalEntries.slice(1).map(({ name }) => name),
   };
   return world;
 }
@@ -54,43 +58,46 @@ async function claimedRun() {
 describe("an owner", () => {
   for (
     const [what, lose] of Object.entries({
-      "claimed by another node": (world) => world.changeHead({ owner: "other" }),
-      parked: (world) => world.changeHead({ owner: undefined }),
-      deleted: (world) => world.deleteHead(),
+      "claimed by another node": (world) => world.changeRunRecord({ owner: "other" }),
+      parked: (world) => world.changeRunRecord({ owner: undefined }),
+      deleted: (world) => world.deleteRunRecord(),
     })
   ) {
     test(`records nothing in a run that was ${what}`, async () => {
       const world = await claimedRun();
       lose(world);
-      for (const head of [undefined, world.owner.head]) {
-        await assert.rejects(world.owner.commit({ facts: [ok("a")], head }), LostRun);
+      for (const runRecord of [undefined, world.owner.runRecord]) {
+        await assert.rejects(world.owner.commit({ journalEntries: [ok("a")], runRecord }), LostRun);
       }
       assert.deepEqual(await world.names(), []);
     });
   }
 
   test("that has parked its run cannot record over a later change", async () => {
-    const { owner, changeHead } = await claimedRun();
-    await owner.commit({ facts: [], head: { ...owner.head, owner: undefined, due: 5 } });
-    assert.equal(owner.head.due, 5);
-    changeHead({ owner: undefined, canceled: true });
-    await assert.rejects(owner.commit({ facts: [], head: owner.head }), LostRun);
+    const { owner, changeRunRecord } = await claimedRun();
+    await owner.commit({ journalEntries: [], runRecord: { ...owner.runRecord, owner: undefined, due: 5 } });
+    assert.equal(owner.runRecord.due, 5);
+    changeRunRecord({ owner: undefined, canceled: true });
+    await assert.rejects(owner.commit({ journalEntries: [], runRecord: owner.runRecord }), LostRun);
   });
 
-  test("must decide again after a call has changed the head, and then sees the change", async () => {
-    const { owner, changeHead, names } = await claimedRun();
-    changeHead({ canceled: true });
-    assert.deepEqual([await owner.commit({ facts: [ok("a")] }), owner.head.canceled], [false, true]);
-    assert.deepEqual([await owner.commit({ facts: [ok("b")] }), await names()], [true, ["b"]]);
+  test("must decide again after a call has changed the run record, and then sees the change", async () => {
+    const { owner, changeRunRecord, names } = await claimedRun();
+    changeRunRecord({ canceled: true });
+    assert.deepEqual([await owner.commit({ journalEntries: [ok("a")] }), owner.runRecord.canceled], [
+      false,
+      true,
+    ]);
+    assert.deepEqual([await owner.commit({ journalEntries: [ok("b")] }), await names()], [true, ["b"]]);
   });
 
   test("records a fact once if the response is lost, and goes on after it", async () => {
     const world = await claimedRun();
     world.losesResponse = true;
-    const committing = world.owner.commit({ facts: [ok("a")] });
+    const committing = world.owner.commit({ journalEntries: [ok("a")] });
     await world.clock.advance(1_000);
     assert.equal(await committing, true);
-    assert.equal(await world.owner.commit({ facts: [ok("b")] }), true);
+    assert.equal(await world.owner.commit({ journalEntries: [ok("b")] }), true);
     assert.deepEqual(await world.names(), ["a", "b"]);
   });
 
@@ -106,7 +113,7 @@ describe("an owner", () => {
     test(`gives up if ${what}`, async () => {
       const { owner, putEntry } = await claimedRun();
       putEntry(index, value);
-      await assert.rejects(owner.commit({ facts: [ok("a")] }), { status: "data_loss" });
+      await assert.rejects(owner.commit({ journalEntries: [ok("a")] }), { status: "data_loss" });
     });
   }
 });
@@ -123,20 +130,20 @@ describe("the lease of an owner", () => {
       const states = [];
       for (const ms of [0.9 * LEASE - 1, 1, 0.1 * LEASE - 1, 1]) {
         await pass(clock, ms);
-        states.push(owner.isSure() ? "sure" : owner.hasLapsed() ? "lapsed" : "unsure");
+        states.push(owner.isSure() ? "sure" : owner.hasExpired() ? "lapsed" : "unsure");
       }
       assert.deepEqual(states, ["sure", "unsure", "unsure", "lapsed"]);
     });
   }
 
-  test("is due for renewal after a third of its time, and only a new head renews it", async () => {
+  test("is due for renewal after a third of its time, and only a new run record renews it", async () => {
     const { owner, clock, runs } = await claimedRun();
     await clock.advance(LEASE / 3);
-    await owner.commit({ facts: [ok("a")] });
+    await owner.commit({ journalEntries: [ok("a")] });
     assert.equal(owner.untilRenewal(), 0);
-    await owner.commit({ facts: [], head: owner.head });
-    assert.equal((await runs.journal("1")).entries, 2, "a renewal adds no entry");
-    assert.deepEqual([owner.untilRenewal(), (await runs.head("1")).head.due], [
+    await owner.commit({ journalEntries: [], runRecord: owner.runRecord });
+    assert.equal((await runs.journal("1")).batchCount, 2, "a renewal adds no entry");
+    assert.deepEqual([owner.untilRenewal(), (await runs.read("1")).runRecord.due], [
       LEASE / 3,
       clock.wall() + LEASE,
     ]);
@@ -145,10 +152,10 @@ describe("the lease of an owner", () => {
 
 test("a journal is continued from memory only if it still has the very entry that the node wrote last", async () => {
   const { owner, runs, putEntry } = await claimedRun();
-  await owner.commit({ facts: [ok("a")] });
+  await owner.commit({ journalEntries: [ok("a")] });
   const end = owner.journalEnd;
   putEntry(2, encode([ok("b")]));
-  assert.deepEqual((await runs.journalAfter("1", end)).facts, [ok("b")]);
+  assert.deepEqual((await runs.journalAfter("1", end)).journalEntries, [ok("b")]);
   for (const value of [encode([ok("x")]), Uint8Array.of(...end.last, 0), null]) {
     putEntry(1, value);
     assert.equal(await runs.journalAfter("1", end), undefined);

@@ -39,7 +39,7 @@ export class ParkedRunCache {
 
   /** Caches a run if its journal is long, and evicts the oldest runs if the cache is too large. */
   keep(id: string, run: ParkedRun): void {
-    if (Math.max(run.end.facts, run.end.entries - run.firstEntry) < MIN_CACHED_JOURNAL_LENGTH) return;
+    if (Math.max(run.end.entryCount, run.end.batchCount - run.firstEntry) < MIN_CACHED_JOURNAL_LENGTH) return;
     this.take(id);
     this.#parkedRunsById.set(id, run);
     this.#bytes += run.end.bytes;

@@ -17,7 +17,7 @@ async function nodeWith(world, sizes) {
   for (const [id, mebibytes] of sizes.entries()) {
     await node.run(`${id}`).start();
     await world.clock.advance(0);
-    world.changeHead({ mebibytes }, `${id}`);
+    world.changeRunRecord({ mebibytes }, `${id}`);
   }
   const due = world.clock.wall() + MINUTE;
   const reads = {};
@@ -27,7 +27,7 @@ async function nodeWith(world, sizes) {
     await world.sleep(READ);
     return await perform();
   };
-  return { node, method, reads, states: () => sizes.map((_, id) => world.head(`${id}`).state) };
+  return { node, method, reads, states: () => sizes.map((_, id) => world.runRecord(`${id}`).state) };
 }
 
 describe("large journals", () => {
@@ -74,13 +74,13 @@ describe("large journals", () => {
       for (let n = 0; n < 6; n++) {
         await flow.step(
           `step ${n}`,
-          () => (sizes.push(world.head().mebibytes ?? 0), new Uint8Array(250_000)),
+          () => (sizes.push(world.runRecord().mebibytes ?? 0), new Uint8Array(250_000)),
         );
       }
       return flow.restart(false);
     });
     await run().start(true);
     await world.clock.advance(1_000);
-    assert.deepEqual([sizes, world.head().mebibytes], [[0, 0, 0, 0, 0, 1], undefined]);
+    assert.deepEqual([sizes, world.runRecord().mebibytes], [[0, 0, 0, 0, 0, 1], undefined]);
   });
 });

@@ -115,13 +115,13 @@ export function runRecordAfter(
 function progressFieldsAfter(
   { takeovers, blocks }: RunRecord,
   { undoStartEntry }: Replay,
-  facts: readonly JournalEntry[],
+  journalEntries: readonly JournalEntry[],
 ): Pick<RunRecord, "state" | "takeovers" | "blocks"> {
   return {
-    state: undoStartEntry === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
-    takeovers: facts.length === 0 ? takeovers : undefined,
+    state: undoStartEntry === undefined && journalEntries[0]?.kind !== "undo" ? "running" : "undoing",
+    takeovers: journalEntries.length === 0 ? takeovers : undefined,
     // Do not reset `blocks` after a failed attempt. The attempt shows that the node is alive, but not that the cause of
     // the block is gone.
-    blocks: facts.every(({ kind }) => kind === "retry" || kind === "error") ? blocks : undefined,
+    blocks: journalEntries.every(({ kind }) => kind === "retry" || kind === "error") ? blocks : undefined,
   };
 }

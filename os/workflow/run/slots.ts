@@ -75,14 +75,14 @@ export class RunSlots {
 
   constructor(options: SlotsOptions) {
     this.#options = options;
-    this.#inOwnContext = captureContext(options.parts.system.platform);
+    this.#inOwnContext = captureContext(options.dependencies.system.platform);
   }
 
   /** The number of free slots, which is how many more runs this node may claim. */
   get freeSlots(): number {
     return this.#options.isStopping()
       ? 0
-      : this.#options.parts.workflow.settings.concurrency - this.#slotsByRunId.size;
+      : this.#options.dependencies.workflow.settings.concurrency - this.#slotsByRunId.size;
   }
 
   /** Whether this node is executing no run. */
@@ -97,7 +97,7 @@ export class RunSlots {
 
   /** Returns the run record with a new claim by this node. */
   withNewClaim(runRecord: RunRecord): RunRecord {
-    const { system: { clock }, workflow, owners } = this.#options.parts;
+    const { system: { clock }, workflow, owners } = this.#options.dependencies;
     const takeoverCount = runRecord.owner === undefined
       ? runRecord.takeovers
       : (runRecord.takeovers ?? 0) + 1;
@@ -126,9 +126,9 @@ export class RunSlots {
   /** Claims a run that a scan has found. Returns `false` if there is no slot for it. */
   take(run: DueRun): boolean {
     return this.#occupySlot(run.id, async (slot) => {
-      const { parts: { runs, limiters }, isStopping, onAdmitted } = this.#options;
-      const storedRun = await runs.head(run.id);
-      if (storedRun?.head.due === run.time) return await this.#claimRun(slot, storedRun);
+      const { dependencies: { runs, limiters }, isStopping, onAdmitted } = this.#options;
+      const storedRun = await runs.read(run.id);
+      if (storedRun?.runRecord.due === run.time) return await this.#claimRun(slot, storedRun);
       if (run.id === RESUMPTION_ID && limiters.hasRate) {
         await limiters.admitOverdue(isStopping);
         onAdmitted();
@@ -142,8 +142,8 @@ export class RunSlots {
    * but has to wait for a slot.
    */
   wake(storedRun: StoredRunRecord): boolean {
-    const { system: { clock }, workflow } = this.#options.parts;
-    const { owner, due = Infinity, version } = storedRun.head;
+    const { system: { clock }, workflow } = this.#options.dependencies;
+    const { owner, due = Infinity, version } = storedRun.runRecord;
     if (this.notifyRecordChanged(storedRun.id)) return true;
     if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
     return this.#occupySlot(storedRun.id, (freeSlot) => this.#claimRun(freeSlot, storedRun));
@@ -159,7 +159,7 @@ export class RunSlots {
   }
 
   /** Returns the execution of a run, if its record names this node as the owner. */
-  executionOf({ id, head: runRecord }: StoredRunRecord): Execution | undefined {
+  executionOf({ id, runRecord }: StoredRunRecord): Execution | undefined {
     const execution = this.#slotsByRunId.get(id)?.execution;
     return runRecord.owner !== undefined && execution?.runRecord.owner === runRecord.owner
       ? execution
@@ -176,12 +176,12 @@ export class RunSlots {
    * does not show that its owner is dead.
    */
   onOutageEnded(): void {
-    this.#graceEnd = this.#options.parts.system.clock.now() + OUTAGE_GRACE_PERIOD;
+    this.#graceEnd = this.#options.dependencies.system.clock.now() + OUTAGE_GRACE_PERIOD;
   }
 
   /** Aborts all steps, and parks their runs, so that other nodes neither wait for the leases nor count a takeover. */
   async handOver(): Promise<void> {
-    const { parts: { system: { clock } }, isStopping } = this.#options;
+    const { dependencies: { system: { clock } }, isStopping } = this.#options;
     if (isStopping()) {
       for (const { execution } of this.#slotsByRunId.values()) execution?.interrupt();
       await waitAtMost(clock, HAND_OVER_TIMEOUT, this.drained(), { background: false });
@@ -192,7 +192,7 @@ export class RunSlots {
 
   #occupySlot(id: string, work: (slot: Slot) => Promise<void>): boolean {
     if (this.freeSlots <= 0 || this.#slotsByRunId.has(id)) return false;
-    const { parts: { log, system: { clock } }, onFree, isStopping } = this.#options;
+    const { dependencies: { log, system: { clock } }, onFree, isStopping } = this.#options;
     const { promise: freed, resolve } = Promise.withResolvers<void>();
     const slot: Slot = { freed };
     this.#slotsByRunId.set(id, slot);
@@ -217,22 +217,22 @@ export class RunSlots {
   }
 
   async #claimRun(slot: Slot, storedRun: StoredRunRecord): Promise<void> {
-    const { runs, limiters, pause, log, system: { clock } } = this.#options.parts;
-    if (storedRun.head.ended !== undefined) return this.#options.onEnded();
+    const { runs, limiters, pause, log, system: { clock } } = this.#options.dependencies;
+    if (storedRun.runRecord.ended !== undefined) return this.#options.onEnded();
     if (await pause.check()) return void (slot.isTouched = true);
     // Put a queued run back to sleep. Its record may be due since eefecb9 has woken it, which did not know that a
     // retried run can be queued.
-    if (storedRun.head.queued !== undefined) {
-      return void await runs.replace(storedRun, { ...storedRun.head, due: undefined });
+    if (storedRun.runRecord.queued !== undefined) {
+      return void await runs.replace(storedRun, { ...storedRun.runRecord, due: undefined });
     }
-    if (storedRun.head.mebibytes !== undefined && slot.endReplay === undefined) {
+    if (storedRun.runRecord.mebibytes !== undefined && slot.endReplay === undefined) {
       return await this.#claimWithinReplayBudget(slot, storedRun);
     }
     // Wait out the grace period. If the owner renews its lease meanwhile, the store refuses this claim.
-    const graceLeft = storedRun.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
+    const graceLeft = storedRun.runRecord.owner === undefined ? 0 : this.#graceEnd - clock.now();
     if (graceLeft > 0) await sleep(clock, graceLeft);
-    if (await limiters.admitNextOnBegin(storedRun.head)) this.#options.onAdmitted();
-    const runRecord = this.withNewClaim(storedRun.head);
+    if (await limiters.admitNextOnBegin(storedRun.runRecord)) this.#options.onAdmitted();
+    const runRecord = this.withNewClaim(storedRun.runRecord);
     const { takeovers = 0 } = runRecord;
     if (takeovers >= MAX_TAKEOVERS) {
       const reason = `${takeovers} nodes in a row have died or frozen while they worked on the run`;
@@ -268,19 +268,19 @@ export class RunSlots {
    * Claims a run with a large journal once the replay budget has capacity. Waiting before the claim means that no lease
    * expires meanwhile, and that another node may take the run.
    */
-  async #claimWithinReplayBudget(slot: Slot, { id, head: runRecord }: StoredRunRecord): Promise<void> {
-    const { parts: { runs, workflow, system: { clock } }, isStopping } = this.#options;
+  async #claimWithinReplayBudget(slot: Slot, { id, runRecord }: StoredRunRecord): Promise<void> {
+    const { dependencies: { runs, workflow, system: { clock } }, isStopping } = this.#options;
     slot.endReplay = await this.#replayBudget.take(runRecord.mebibytes!);
     if (isStopping() || this.#isAbandoned) return;
-    const storedRun = await runs.head(id);
-    const { due = Infinity, version = Infinity } = storedRun?.head ?? {};
+    const storedRun = await runs.read(id);
+    const { due = Infinity, version = Infinity } = storedRun?.runRecord ?? {};
     if (due <= clock.wall() && version <= workflow.settings.version) await this.#claimRun(slot, storedRun!);
     else slot.isTouched = true;
   }
 
   /** Reads the journal of a run, or only its new entries if this node has cached the state of the run's method. */
-  async #readJournal({ id, head: runRecord }: StoredRunRecord): Promise<Omit<ClaimedRun, "claim">> {
-    const { runs } = this.#options.parts;
+  async #readJournal({ id, runRecord }: StoredRunRecord): Promise<Omit<ClaimedRun, "claim">> {
+    const { runs } = this.#options.dependencies;
     const parkedRun = this.#parkedRuns.take(id);
     const journal =
       parkedRun?.firstEntry === (runRecord.firstEntry ?? 0) && parkedRun.rewrites === runRecord.rewrites
@@ -305,11 +305,11 @@ export class RunSlots {
     const { parked } = execution;
     if (parked !== undefined) this.#parkedRuns.keep(claim.id, parked);
     // If a run that held a permit of the limit has ended, scan again now, because another run may have been admitted.
-    const hasFreedPermit = claim.head.gate !== undefined && execution.runRecord.ended !== undefined;
+    const hasFreedPermit = claim.runRecord.gate !== undefined && execution.runRecord.ended !== undefined;
     slot.nextScanAt = hasFreedPermit ? execution.runRecord.ended : execution.runRecord.due;
-    if (execution.runRecord.ended !== undefined) wakeParent(this.#options.parts, execution.runRecord);
+    if (execution.runRecord.ended !== undefined) wakeParent(this.#options.dependencies, execution.runRecord);
     const { restart } = execution;
-    const { runs, workflow: { settings: { retention } } } = this.#options.parts;
+    const { runs, workflow: { settings: { retention } } } = this.#options.dependencies;
     if (restart !== undefined) await cleanUpAfterRestart(runs, claim.id, { ...restart, retention });
   }
 

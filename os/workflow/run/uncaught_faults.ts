@@ -26,7 +26,7 @@ import { activeRunRecord, blockedRunRecord } from "./run_records.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 
 /** A run whose method has thrown a fault, and whose running steps are recorded. */
-export interface FaultedRun extends Pick<ParentRunContext, "parts" | "id" | "head" | "now"> {
+export interface FaultedRun extends Pick<ParentRunContext, "dependencies" | "id" | "runRecord" | "now"> {
   /** The workflow's method, which is the user's code. */
   readonly method: WorkflowMethod;
   /** The state of the method, including the errors that it has thrown. */
@@ -36,7 +36,7 @@ export interface FaultedRun extends Pick<ParentRunContext, "parts" | "id" | "hea
 /** The writes that block a run. */
 export interface RunBlockPlan {
   /** The journal batches to replace, one per commit, in this order. */
-  readonly entries: readonly JournalBatch[];
+  readonly batches: readonly JournalBatch[];
   /** The run record for the last commit. */
   readonly runRecord: RunRecord;
 }
@@ -54,7 +54,7 @@ export function isDeliberate(error: MuonError): boolean {
  * depend on them.
  */
 export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<RunBlockPlan> {
-  const { head: runRecord, replay, now } = run;
+  const { runRecord, replay, now } = run;
   const faults = [...replay.thrownErrors, ...replay.lateErrors].filter(({ error }) => !isDeliberate(error));
   const [{ error, task }] = faults as [UncaughtError];
   const batches = journalBatchesOf(journal, runRecord);
@@ -73,7 +73,7 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
     const prefix = task === undefined
       ? "The method has thrown an error that is not deliberate: "
       : `The method has not caught the error of ${taskLabelOf(task)}: `;
-    return { entries: [], runRecord: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
+    return { batches: [], runRecord: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
   }
 
   const stepErrorEntriesOf = (errors: readonly UncaughtError[]): Set<JournalTaskEntry> =>
@@ -86,18 +86,18 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
   const trialResult = await trialReplay(
     run,
     run,
-    batches.flatMap((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry).facts),
+    batches.flatMap((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry).journalEntries),
   );
   if (trialResult.mismatchReason !== undefined) {
     const prefix = `The method has gone on after the error of ${taskLabelOf(failedTaskEntry)} ` +
       "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
-    return { entries: [], runRecord: blockedRecordOf(replay, explain(prefix)) };
+    return { batches: [], runRecord: blockedRecordOf(replay, explain(prefix)) };
   }
 
   const errorsNeedingOperator = stepErrorEntriesOf(faults.filter(needsOperator));
-  const hasAny = (facts: ReadonlySet<unknown>) => (batch: JournalBatch): boolean =>
-    batch.facts.some((journalEntry) => facts.has(journalEntry));
+  const hasAny = (journalEntries: ReadonlySet<unknown>) => (batch: JournalBatch): boolean =>
+    batch.journalEntries.some((journalEntry) => journalEntries.has(journalEntry));
   const changedBatches = batches.filter(hasAny(errorsToRetry));
   // Rewrite the other batches first, and then the batches with an error that needs an operator. If this node dies between
   // two commits, the next owner must still find such an error.
@@ -125,7 +125,7 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
       },
     );
   return {
-    entries: orderedBatches.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
+    batches: orderedBatches.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
     runRecord: {
       ...blockedRecordOf(trialResult, explanation),
       ...firstErrorNeedingOperator !== undefined && { due: undefined },

@@ -175,7 +175,7 @@ export class WorkflowWorker {
     const { runs: { store, keys }, system: { clock }, nextTurn } = this.#dependencies;
     const wakeup = this.#wakeup;
     const slots = new RunSlots({
-      parts: this.#dependencies,
+      dependencies: this.#dependencies,
       host: job.host,
       isStopping: () => stopping.aborted,
       onAdmitted: () => this.expectDueRun(clock.wall()),

@@ -13,7 +13,7 @@ async function edgeWith(world, method, options) {
   const Shop = shopWith(method, options);
   const definition = definitionOf(Shop);
   const scheduler = (await world.mesh()).use(definition.jobs[0].scheduler);
-  const { operations, parts: { system } } = await scheduler.engineOf("shop");
+  const { operations, dependencies: { system } } = await scheduler.engineOf("shop");
   const how = { system, stopping: new AbortController().signal, components: { log: SILENT } };
   const job = createHostedJob({ definition, implementation: new Shop() }, definition.jobs[0], how);
   const metadata = Metadata.from({ traceparent: newTraceparent(system.entropy) });

@@ -15,7 +15,7 @@ const DELETIONS_PER_COMMIT = 46;
 interface DeletionCommit {
   readonly steps: readonly KvStep[];
   /** The run record after the commit, or `undefined` if the commit completes the deletion. */
-  readonly head: RunRecord | undefined;
+  readonly runRecord: RunRecord | undefined;
 }
 
 /**
@@ -26,10 +26,10 @@ interface DeletionCommit {
 export async function deleteRun(runs: RunStore, endedRun: StoredRunRecord): Promise<void> {
   let storedRun = endedRun;
   for (;;) {
-    const { steps, head: runRecord } = await prepareDeletionCommit(runs, storedRun);
+    const { steps, runRecord } = await prepareDeletionCommit(runs, storedRun);
     const revision = await runs.commit(steps);
     if (revision === undefined || runRecord === undefined) return;
-    storedRun = { id: storedRun.id, head: runRecord, revision };
+    storedRun = { id: storedRun.id, runRecord, revision };
   }
 }
 
@@ -44,7 +44,7 @@ export async function prepareDeletionCommit(
     ),
   );
   const isLastCommit = pages.every((page) => page.length < DELETIONS_PER_COMMIT);
-  const runRecord = isLastCommit ? undefined : { ...stored.head, deleting: true as const };
+  const runRecord = isLastCommit ? undefined : { ...stored.runRecord, deleting: true as const };
   const deletions = pages.flat().map(({ key }): KvStep => ({ key, value: null }));
-  return { steps: [...runs.replacing(stored, runRecord), ...deletions], head: runRecord };
+  return { steps: [...runs.replacing(stored, runRecord), ...deletions], runRecord };
 }

@@ -24,10 +24,10 @@ export async function parentNotificationSteps(
   const storedParent = await readLiveParent(runs, parent, call);
   // Do not notify a parent that was retried and requeued, because it checks its children by itself. Also, the same
   // commit may change its record, to admit it under its limit.
-  if (storedParent === undefined || storedParent.head.requeued) return [];
+  if (storedParent === undefined || storedParent.runRecord.requeued) return [];
   const runRecord = {
-    ...storedParent.head,
-    notices: withNotice(storedParent.head.notices, { call: parent!.call, time: ended! }),
+    ...storedParent.runRecord,
+    notices: withNotice(storedParent.runRecord.notices, { call: parent!.call, time: ended! }),
   };
   return runs.ofSibling(parent!.workflow).replacing(
     storedParent,
@@ -37,7 +37,7 @@ export async function parentNotificationSteps(
 
 /** Whether the parent of an ended run has yet to read the run's result. */
 export async function isResultAwaitedByParent(runs: RunStore, { parent }: RunRecord): Promise<boolean> {
-  const { notices = [], requeued = false } = (await readLiveParent(runs, parent))?.head ?? {};
+  const { notices = [], requeued = false } = (await readLiveParent(runs, parent))?.runRecord ?? {};
   return requeued || notices.some(({ call }) => call === parent!.call);
 }
 
@@ -54,6 +54,6 @@ async function readLiveParent(
   parent: ParentRunRef | undefined,
   call?: WorkflowStoreCall,
 ): Promise<StoredRunRecord | undefined> {
-  const storedParent = parent && await runs.ofSibling(parent.workflow).head(parent.id, call);
-  return storedParent?.head.ended === undefined ? storedParent : undefined;
+  const storedParent = parent && await runs.ofSibling(parent.workflow).read(parent.id, call);
+  return storedParent?.runRecord.ended === undefined ? storedParent : undefined;
 }

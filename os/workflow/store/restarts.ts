@@ -70,7 +70,7 @@ async function dropReceivedSignalData(
     // Stop if the restart's batch is gone, because these may then be the signals of a later run with the same id.
     if ((await runs.get(runs.keys.log(id, index)))?.revision !== revision) return;
     // Read the run record after the signals, so that its inbox includes every listed signal that is still unread.
-    const unreadDigests = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
+    const unreadDigests = new Set((await runs.read(id))?.runRecord.inbox.map(({ digest }) => digest));
     const steps = page
       .filter(({ key, value }) =>
         !unreadDigests.has(idOfKey(key)) && decode<StoredSignal>(value).spentBy === undefined

@@ -176,7 +176,7 @@ export class RunIndex {
     const recentStartTime = this.#clock.wall() - ROUND_TRIGGER.after;
     const deferred = isForList
       ? []
-      : writtenRuns.filter(({ head: runRecord }) =>
+      : writtenRuns.filter(({ runRecord }) =>
         runRecord.owner !== undefined && runRecord.started > recentStartTime
       )
         .slice(0, RECORDS_PER_BATCH).map(({ id }) => id);
@@ -221,7 +221,7 @@ export class RunIndex {
   ): Promise<StoredRunRecord[]> {
     const writtenIds = new Set(written.map(({ id }) => id));
     const deferredRecords = await Promise.all(
-      deferred.filter((id) => !writtenIds.has(id)).map((id) => this.#runs.head(id)),
+      deferred.filter((id) => !writtenIds.has(id)).map((id) => this.#runs.read(id)),
     );
     return [...written, ...deferredRecords.filter((stored) => stored !== undefined)];
   }
@@ -288,9 +288,9 @@ export class RunIndex {
   ): Promise<void> {
     const runs = this.#runs;
     const stepsOf = async (initialRecord: StoredRunRecord, isRepeat: boolean): Promise<readonly KvStep[]> => {
-      const storedRun = isRepeat ? await runs.head(initialRecord.id) : initialRecord;
-      if (storedRun === undefined || storedRun.head.deleting) return [];
-      const { id, head: runRecord, revision } = storedRun;
+      const storedRun = isRepeat ? await runs.read(initialRecord.id) : initialRecord;
+      if (storedRun === undefined || storedRun.runRecord.deleting) return [];
+      const { id, runRecord, revision } = storedRun;
       const group = groupOfState(runRecord.state);
       const keysIn = (group: RunIndexGroup): string[] =>
         runs.keys.bothIndexKeys(group, { id, started: runRecord.started });
@@ -334,12 +334,12 @@ export async function removeStaleIndexKeys(
   await commitEach(runs, indexEntries, {
     attempts: 2,
     async stepsOf({ id, started, group }): Promise<readonly KvStep[]> {
-      const stored = await runs.head(id);
+      const stored = await runs.read(id);
       if (matchesIndexEntry(stored, group, started)) return [];
       const [byId, latest] = runs.keys.bothIndexKeys(group, { id, started }) as [string, string];
       // Keep the key in the order `state` if a later run with the same id is in this group, because both runs share
       // that key.
-      const keys = matchesIndexEntry(stored, group, stored?.head.started) ? [latest] : [byId, latest];
+      const keys = matchesIndexEntry(stored, group, stored?.runRecord.started) ? [latest] : [byId, latest];
       return [
         runs.unchangedStep(stored ?? { id, revision: 0 }),
         ...keys.map((key) => ({ key, value: null })),
@@ -353,10 +353,11 @@ function matchesIndexEntry(
   group: RunIndexGroup,
   started: number | undefined,
 ): boolean {
-  return stored !== undefined && !stored.head.deleting && groupOfState(stored.head.state) === group &&
-    stored.head.started === started;
+  return stored !== undefined && !stored.runRecord.deleting &&
+    groupOfState(stored.runRecord.state) === group &&
+    stored.runRecord.started === started;
 }
 
 function decodeStoredRecord({ key, value, revision }: KvEntry): StoredRunRecord {
-  return { id: idOfKey(key), head: decodeRunRecord(value), revision };
+  return { id: idOfKey(key), runRecord: decodeRunRecord(value), revision };
 }

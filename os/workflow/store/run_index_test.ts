@@ -52,7 +52,7 @@ for (const knowsWrites of [true, false]) {
     for (let round = 0; round < 150; round++) {
       for (let writes = below(8); writes > 0; writes--) {
         const id = pick(["a", "a/", "b%", "5:é"]) + below(8);
-        const started = below(4) > 0 ? world.head(id)?.started : undefined;
+        const started = below(4) > 0 ? world.runRecord(id)?.started : undefined;
         if (below(5) === 0) world.memory.commit([{ key: keys.of("run", id), value: null }]);
         else write(world, id, { state: pick(RUN_STATES), started: started ?? 1 + below(20) });
       }
@@ -133,7 +133,7 @@ test("a run that changes while it is indexed gets the keys of its new state", as
   const node = await world.node(() => {});
   for (const id of ["a", "b"]) write(world, id, { state: "running" });
   node.around = (perform, { name }) => {
-    if (name === "commit" && world.head("a").state === "running") write(world, "a", { state: "done" });
+    if (name === "commit" && world.runRecord("a").state === "running") write(world, "a", { state: "done" });
     return perform();
   };
   assert.deepEqual(await listed(world, { state: "done" }), ["a"]);

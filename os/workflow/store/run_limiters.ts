@@ -134,7 +134,7 @@ export class RunLimiters {
     { name, numbers }: RunLimit,
     id: string,
   ): Promise<{ readonly steps: KvStep[]; readonly admission: RunAdmission }> {
-    const { gate: limiter, revision } = await this.#readLimiterState(name);
+    const { limiter, revision } = await this.#readLimiterState(name);
     if (numbers !== undefined) limiter.numbers = numbers;
     const steps = await this.#admitWaiting(name, limiter);
     let admission: RunAdmission;
@@ -160,7 +160,7 @@ export class RunLimiters {
   async prepareExit(runRecord: RunRecord): Promise<KvStep[]> {
     const { gate: name, queued, due } = runRecord;
     if (name === undefined) return [];
-    const { gate: limiter, revision } = await this.#readLimiterState(name);
+    const { limiter, revision } = await this.#readLimiterState(name);
     if (queued !== undefined) {
       limiter.waiting--;
       return [
@@ -217,7 +217,7 @@ export class RunLimiters {
    * sooner.
    */
   async #admitBatch(name: string): Promise<boolean | typeof CONFLICT> {
-    const { gate: limiter, revision } = await this.#readLimiterState(name);
+    const { limiter, revision } = await this.#readLimiterState(name);
     if (!this.#isBehind(limiter)) return false;
     const steps = await this.#admitWaiting(name, limiter);
     return await this.#runs.commit([...steps, this.#writeStepOf(name, limiter, revision)]) === undefined
@@ -242,16 +242,16 @@ export class RunLimiters {
     });
     for (const entry of frontEntries) {
       if (!this.#canAdmit(limiter)) break;
-      const storedRun = await this.#runs.head(decode(entry.value));
+      const storedRun = await this.#runs.read(decode(entry.value));
       limiter.waiting--;
       limiter.passed = Number(entry.key.slice(queue.length));
       steps.push({ key: entry.key, value: null });
-      if (storedRun?.head.queued === undefined) continue;
+      if (storedRun?.runRecord.queued === undefined) continue;
       const admission = this.#admitRun(name, limiter, {
         id: storedRun.id,
         isLast: entry === frontEntries.at(-1),
       });
-      steps.push(...this.#runs.replacing(storedRun, { ...storedRun.head, ...admission }));
+      steps.push(...this.#runs.replacing(storedRun, { ...storedRun.runRecord, ...admission }));
     }
     return steps;
   }
@@ -259,17 +259,18 @@ export class RunLimiters {
   /** Returns the steps that move the run with a distant time slot to its slot under the current rate. */
   async #rebookTimeSlot(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
     const { id, at } = limiter.booked!;
-    const storedRun = await this.#runs.head(id);
+    const storedRun = await this.#runs.read(id);
     // Check that the run still waits for this slot, because the stored state may name a run that eefecb9 has canceled.
     if (
-      storedRun === undefined || !isWaitingToBegin(storedRun.head) || storedRun.head.gate !== name ||
-      storedRun.head.due !== at
+      storedRun === undefined || !isWaitingToBegin(storedRun.runRecord) ||
+      storedRun.runRecord.gate !== name ||
+      storedRun.runRecord.due !== at
     ) {
       limiter.booked = undefined;
       return [];
     }
     cancelBookedTimeSlot(limiter);
-    return this.#runs.replacing(storedRun, { ...storedRun.head, ...this.#assignTimeSlot(limiter, id) });
+    return this.#runs.replacing(storedRun, { ...storedRun.runRecord, ...this.#assignTimeSlot(limiter, id) });
   }
 
   /** @param run `isLast`: whether this is the last run that the commit admits. */
@@ -335,14 +336,14 @@ export class RunLimiters {
 
   async #readLimiterState(
     name: string,
-  ): Promise<{ readonly gate: RunLimiterState; readonly revision: number }> {
+  ): Promise<{ readonly limiter: RunLimiterState; readonly revision: number }> {
     // Confirm a pause, because after its end nothing might admit the runs that an old flag would hold.
     if (this.#pause.isPaused) await this.#pause.check();
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
     if (entry === undefined) {
-      return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision: 0 };
+      return { limiter: { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision: 0 };
     }
-    return { gate: decode<RunLimiterState>(entry.value), revision: entry.revision };
+    return { limiter: decode<RunLimiterState>(entry.value), revision: entry.revision };
   }
 
   /**

@@ -167,7 +167,7 @@ export interface StoredRunRecord {
   /** Id of the run. */
   readonly id: string;
   /** The decoded run record. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   /** The revision of the run record's store entry. */
   readonly revision: number;
 }
@@ -300,7 +300,7 @@ export function toDueTime(time: number): number | undefined {
 }
 
 /** Describes a run for its callers and operators. */
-export function statusOf({ id, head: runRecord }: StoredRunRecord): RunStatus {
+export function statusOf({ id, runRecord }: StoredRunRecord): RunStatus {
   const { state, version, started, ended, reason, open = [], inbox, restarts } = runRecord;
   return {
     id: publicId(id),

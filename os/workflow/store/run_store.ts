@@ -30,13 +30,13 @@ export type WorkflowStoreCall = Pick<StoreCall, "remaining" | "service" | "span"
  */
 export interface Journal {
   /** The journal entries that were read, oldest first. */
-  readonly facts: readonly JournalEntry[];
+  readonly journalEntries: readonly JournalEntry[];
   /** How many journal entries each batch has. */
   readonly lengths: readonly number[];
-  /** The count {@link JournalEnd.facts} of the earlier batches, which were not read because the reader already had them. */
+  /** The count {@link JournalEnd.entryCount} of the earlier batches, which were not read because the reader already had them. */
   readonly skippedEntryCount: number;
   /** The index of the next batch. Each batch has the journal entries of one commit. */
-  readonly entries: number;
+  readonly batchCount: number;
   /** The total size of all batches, in bytes. */
   readonly bytes: number;
   /** The revision of the last batch. */
@@ -52,13 +52,13 @@ export interface JournalBatch {
   /** The position of the batch in the journal. */
   readonly index: number;
   /** The journal entries, oldest first. */
-  readonly facts: readonly JournalEntry[];
+  readonly journalEntries: readonly JournalEntry[];
 }
 
 /** Where a journal ended when it was last read or written. */
-export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> {
+export interface JournalEnd extends Pick<Journal, "batchCount" | "bytes" | "last"> {
   /** The number of journal entries that count toward the journal's size limit. */
-  readonly facts: number;
+  readonly entryCount: number;
 }
 
 /** The number of steps per commit, and the size of a value in bytes, that a store must support for workflows. */
@@ -135,9 +135,9 @@ export class RunStore {
   }
 
   /** Reads the record of a run, even if the run is being deleted. */
-  async head(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord | undefined> {
+  async read(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord | undefined> {
     const entry = await this.get(this.keys.of("run", id), call);
-    return entry && { id, head: decodeRunRecord(entry.value), revision: entry.revision };
+    return entry && { id, runRecord: decodeRunRecord(entry.value), revision: entry.revision };
   }
 
   /**
@@ -146,8 +146,8 @@ export class RunStore {
    * @throws {MuonError} `not_found`, if there is no such run.
    */
   async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
-    const storedRun = await this.head(id, call);
-    if (storedRun !== undefined && !storedRun.head.deleting) return storedRun;
+    const storedRun = await this.read(id, call);
+    if (storedRun !== undefined && !storedRun.runRecord.deleting) return storedRun;
     const text = `There is no run "${publicId(id)}": it was not started, or has been deleted`;
     throw new MuonError("not_found", text, { id: WORKFLOW_ERROR_ID });
   }
@@ -165,12 +165,13 @@ export class RunStore {
    * @param runRecord The new run record, or `undefined` to delete the record.
    */
   replacing(
-    from: Omit<StoredRunRecord, "head"> & { readonly head?: RunRecord },
+    from: Omit<StoredRunRecord, "runRecord"> & { readonly runRecord?: RunRecord },
     runRecord: RunRecord | undefined,
   ): KvStep[] {
-    const oldIndexKeys = this.#indexKeys(from.id, from.head);
+    const oldIndexKeys = this.#indexKeys(from.id, from.runRecord);
     const newIndexKeys = this.#indexKeys(from.id, runRecord);
-    const hasSameValue = runRecord?.version === from.head?.version && runRecord?.ended === from.head?.ended;
+    const hasSameValue = runRecord?.version === from.runRecord?.version &&
+      runRecord?.ended === from.runRecord?.ended;
     const keysToWrite = hasSameValue
       ? newIndexKeys.filter((key) => !oldIndexKeys.includes(key))
       : newIndexKeys;
@@ -181,30 +182,32 @@ export class RunStore {
         value: null,
       })),
       ...keysToWrite.map((key) => ({ key, value: runIndexValueOf(runRecord!) })),
-      ...runRecord === undefined || runRecord.deleting ? this.#indexRemovalSteps(from.id, from.head) : [],
+      ...runRecord === undefined || runRecord.deleting
+        ? this.#indexRemovalSteps(from.id, from.runRecord)
+        : [],
     ];
   }
 
   /** Replaces a run record. Returns `undefined` if the record has changed since it was read. */
   async replace(from: StoredRunRecord, runRecord: RunRecord): Promise<StoredRunRecord | undefined> {
     const revision = await this.commit(this.replacing(from, runRecord));
-    return revision === undefined ? undefined : { id: from.id, head: runRecord, revision };
+    return revision === undefined ? undefined : { id: from.id, runRecord, revision };
   }
 
   /** Returns the step that appends a batch of entries to a journal. */
   appending(
     id: string,
     index: number,
-    facts: readonly JournalEntry[],
+    journalEntries: readonly JournalEntry[],
   ): KvStep & { readonly value: Uint8Array } {
-    return { key: this.keys.log(id, index), value: encode(facts), revision: 0 };
+    return { key: this.keys.log(id, index), value: encode(journalEntries), revision: 0 };
   }
 
   /** Reads the journal of a run, from its start or its last restart. */
-  journal(id: string, { firstEntry: entries = 0 }: Pick<RunRecord, "firstEntry"> = {}): Promise<Journal> {
+  journal(id: string, { firstEntry = 0 }: Pick<RunRecord, "firstEntry"> = {}): Promise<Journal> {
     return this.#journalFrom(id, {
       skippedEntryCount: 0,
-      entries,
+      batchCount: firstEntry,
       bytes: 0,
       revision: 0,
       last: new Uint8Array(),
@@ -216,35 +219,41 @@ export class RunStore {
    * new run with the same id, a restore or a failover. These may repeat a revision, so the check compares the bytes of
    * the last batch, whose entries contain times.
    */
-  async journalAfter(id: string, { facts, entries, bytes, last }: JournalEnd): Promise<Journal | undefined> {
-    const entry = await this.get(this.keys.log(id, entries - 1));
+  async journalAfter(
+    id: string,
+    { entryCount, batchCount, bytes, last }: JournalEnd,
+  ): Promise<Journal | undefined> {
+    const entry = await this.get(this.keys.log(id, batchCount - 1));
     if (entry?.value.length !== last.length || !hasAt(entry.value, 0, last, last.length)) return undefined;
     return await this.#journalFrom(id, {
-      skippedEntryCount: facts,
-      entries,
+      skippedEntryCount: entryCount,
+      batchCount,
       bytes,
       revision: entry.revision,
       last,
     });
   }
 
-  async #journalFrom(id: string, knownEnd: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {
-    const journal = { ...knownEnd, facts: [] as JournalEntry[], lengths: [] as number[] };
+  async #journalFrom(
+    id: string,
+    knownEnd: Omit<Journal, "journalEntries" | "lengths" | "damage">,
+  ): Promise<Journal> {
+    const journal = { ...knownEnd, journalEntries: [] as JournalEntry[], lengths: [] as number[] };
     const damagedJournal = (): Journal => ({
       ...journal,
-      damage: `Entry ${journal.entries} of the journal is missing or damaged`,
+      damage: `Entry ${journal.batchCount} of the journal is missing or damaged`,
     });
-    let afterKey = knownEnd.entries === 0 ? undefined : this.keys.log(id, knownEnd.entries - 1);
+    let afterKey = knownEnd.batchCount === 0 ? undefined : this.keys.log(id, knownEnd.batchCount - 1);
     for (;;) {
       const page = await this.list(this.keys.under("log", id), { after: afterKey, limit: JOURNAL_PAGE_SIZE });
       for (const { key, value, revision } of page) {
-        const batchEntries = key === this.keys.log(id, journal.entries)
+        const batchEntries = key === this.keys.log(id, journal.batchCount)
           ? decodeJournalBatch(value)
           : undefined;
         if (batchEntries === undefined) return damagedJournal();
-        journal.facts.push(...batchEntries);
+        journal.journalEntries.push(...batchEntries);
         journal.lengths.push(batchEntries.length);
-        journal.entries++;
+        journal.batchCount++;
         journal.bytes += value.length;
         journal.revision = revision;
         journal.last = value;

@@ -14,9 +14,9 @@ import type { RunStore } from "./run_store.ts";
 /** Describes what a run has undone, as a predicate for the run. Returns `undefined` if it has undone nothing. */
 export async function undoneWorkOf(
   runs: RunStore,
-  { id, head: runRecord }: Omit<StoredRunRecord, "revision">,
+  { id, runRecord }: Omit<StoredRunRecord, "revision">,
 ): Promise<string | undefined> {
-  for (const entry of (await runs.journal(id, runRecord)).facts) {
+  for (const entry of (await runs.journal(id, runRecord)).journalEntries) {
     if (!("name" in entry)) continue;
     if (entry.type === "undo") return `has run ${taskLabelOf(entry)}`;
     // Count each failed child in a run of an earlier format, because its entries may lack `hasUndone`.
@@ -34,7 +34,7 @@ export async function checkMayBeDeleted(
   run: Omit<StoredRunRecord, "revision">,
   now: number,
 ): Promise<void> {
-  const { ended, due = Infinity } = run.head;
+  const { ended, due = Infinity } = run.runRecord;
   const undoneWork = ended !== undefined && due <= now ? undefined : await undoneWorkOf(runs, run);
   if (undoneWork === undefined) return;
   throw ownError(

@@ -15,7 +15,7 @@ test("500 runs that meet a typo end after its fix, and none is refunded or charg
       await flow.step("review", review, { retry: { backoff: 0 } });
     }, { onFault: "block" });
   const ids = Array.from({ length: 500 }, (_, n) => `${n}`);
-  const states = () => [...new Set(ids.map((id) => world.head(id).state))];
+  const states = () => [...new Set(ids.map((id) => world.runRecord(id).state))];
   const bad = await release(() => undefined.mail);
   for (const id of ids) await bad.run(id).start();
   await world.clock.advance(0);

@@ -222,30 +222,30 @@ export class WorkflowWorld extends AuthWorld {
     );
   }
 
-  /** Returns the stored facts of a run. */
-  facts(id = "1") {
+  /** Returns the stored journal entries of a run. */
+  journalEntries(id = "1") {
     return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) =>
       decode<JournalEntry[]>(value)
     );
   }
 
-  /** Changes fields of the stored head of a run. */
-  changeHead(fields: Partial<RunRecord>, id = "1") {
+  /** Changes fields of the stored record of a run. */
+  changeRunRecord(fields: Partial<RunRecord>, id = "1") {
     this.memory.commit([{
       key: `muon.flow/run/shop/order/${id}`,
-      value: encodeRunRecord({ ...this.head(id), ...fields }),
+      value: encodeRunRecord({ ...this.runRecord(id), ...fields }),
     }]);
   }
 
-  /** Rewrites the first fact of a run as 0.1.0 has stored it. */
+  /** Rewrites the first journal entry of a run as 0.1.0 has stored it. */
   markAsOld(id = "1") {
     const { key, value } = this.memory.list(`muon.flow/log/shop/order/${id}/`)[0]!;
     const [{ isStrict: _, ...start }] = decode<[JournalStartEntry]>(value);
     this.memory.commit([{ key, value: encode([start]) }]);
   }
 
-  /** Returns the stored head of a run. */
-  head(id = "1", workflow = "order") {
+  /** Returns the stored record of a run. */
+  runRecord(id = "1", workflow = "order") {
     const entry = this.memory.get(`muon.flow/run/shop/${workflow}/${id}`);
     return (entry && decodeRunRecord(entry.value))!;
   }
