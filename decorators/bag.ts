@@ -82,8 +82,8 @@ export interface WorkflowParts extends Omit<WorkflowJob, "member"> {
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
   readonly as: "workflow";
-  /** Its options, for the comparison with a contract. */
-  readonly options: WorkflowContract;
+  /** Its options, for the comparison with a contract and with a base class. */
+  readonly options: WorkflowContract & { readonly perAccount?: boolean };
   /** Returns what the decorated member adds. */
   partsOf(member: string): WorkflowParts;
 }

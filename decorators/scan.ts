@@ -30,6 +30,7 @@ import type { WorkflowContract } from "./workflow_contract.ts";
 import { checkCallable, checkEndpointNames, compact, readInterceptors, readMethod } from "./endpoint.ts";
 import { checkImplementation, implemented } from "./internal/implemented.ts";
 import { withInheritedInterceptors } from "./internal/inherited_interceptors.ts";
+import { lostPerAccountProblem } from "./internal/inherited_per_account.ts";
 import { type At, checkStrings, Problems } from "./problems.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./internal/reflect.ts";
 import { readable } from "./internal/readable.ts";
@@ -135,6 +136,8 @@ function read(cls: Class, target: object): ServiceDefinition {
     // A member that overrides one of a base class keeps its position, so that the order of endpoints is stable.
     for (const [member, list] of notes.members) {
       const baseNotes = members.get(member)?.notes ?? [];
+      const loss = lostPerAccountProblem(list, baseNotes);
+      if (loss !== undefined) problems.add(`member "${member}" of class ${nameOf(owner)} ${loss}`);
       members.set(member, { owner, notes: withInheritedInterceptors(list, baseNotes, interceptors) });
     }
   }

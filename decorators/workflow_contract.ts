@@ -25,7 +25,8 @@ export interface WorkflowContract {
   /** The route that starts a run, or a route for each operation that should have one. @default {none} */
   readonly http?: string | { readonly [K in WorkflowOperation]?: string };
   /**
-   * The operations that a gateway may expose, in addition to `start` and the operations that have a route.
+   * The operations that a gateway may expose, in addition to `start` and the operations that have a route. With this
+   * option or with `http`, the class must state `perAccount` in its `@Workflow`.
    * @default {none}
    */
   readonly expose?: readonly WorkflowOperation[];

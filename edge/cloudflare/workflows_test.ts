@@ -165,6 +165,10 @@ describe("the first request of a service with a workflow fails", () => {
   test("if all methods are public, and the workflow does not expose them", async () => {
     await assert.rejects(
       first(cloudflare(Shop, { public: "all" })),
+      /Anybody could call Shop.OrderStart.*public: "all".* perAccount/,
+    );
+    await assert.rejects(
+      first(cloudflare(shopWith(() => {}, { perAccount: false }), { public: "all" })),
       /Anybody could call Shop.OrderCancel.*public: "all"/,
     );
   });

@@ -111,7 +111,9 @@ describe("a guard", () => {
 describe("outside of the mesh", () => {
   for (
     const [options, expected] of [
-      [{}, ["orderStart"]],
+      [{}, []],
+      [{ perAccount: true }, ["orderStart"]],
+      [{ perAccount: false }, ["orderStart"]],
       [{ perAccount: false, expose: ["result"], http: { cancel: "DELETE /orders/:id" } }, [
         "orderStart",
         "orderCancel",
@@ -119,7 +121,7 @@ describe("outside of the mesh", () => {
       ]],
     ]
   ) {
-    test(`a pattern exposes only ${expected.join(", ")}, also if the registry lists no methods`, async () => {
+    test(`with perAccount: ${options.perAccount}, a pattern exposes [${expected}], also if the registry lists no methods`, async () => {
       await using world = new WorkflowWorld();
       const { mesh } = await world.node(() => {}, { signals, ...options });
       const [record] = await mesh.registry.getService("shop");

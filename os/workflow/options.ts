@@ -120,10 +120,10 @@ export interface WorkflowOptions<
   readonly onFault?: "block" | "fail";
   /**
    * Whether each run belongs to the account that started it. Each account then has its own ids, and callers without an
-   * account are refused. Set this option wherever users can reach the workflow. A workflow with
-   * `http` or `expose` must set it.
+   * account are refused. With `false`, all callers share the runs. Users can reach only a workflow that states one of
+   * the two, so a workflow with `http` or `expose` must do so.
    *
-   * @default {false: all callers share the runs}
+   * @default {only your own services reach the workflow, and they share its runs}
    */
   readonly perAccount?: boolean;
   /**
@@ -143,7 +143,7 @@ type NumericOptions = Readonly<Record<"version" | "concurrency" | "lease" | "ret
 export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & {
   readonly signals: Signals;
   readonly routes: { readonly [K in WorkflowOperation]?: string };
-  /** All operations that are open to callers outside of the mesh. */
+  /** All operations that may be opened to callers outside of the mesh. Without `perAccount`, there are none. */
   readonly expose: readonly WorkflowOperation[];
   readonly limit: CheckedLimit | undefined;
 };
@@ -192,7 +192,8 @@ export function workflowSettingsOf(options: WorkflowOptions): WorkflowSettings {
       "a workflow takes neither once nor cached: the id of a run already makes it start once",
     );
   }
-  const { version, concurrency, lease, retention, http = {}, signals = {}, expose = [] } = options;
+  const { version, concurrency, lease, retention, perAccount, http = {}, signals = {}, expose = [] } =
+    options;
   const routes = typeof http === "string" ? { start: http } : http;
   checkNames(routes, { names: WORKFLOW_OPERATIONS, of: "http" });
   return {
@@ -207,11 +208,15 @@ export function workflowSettingsOf(options: WorkflowOptions): WorkflowSettings {
       },
       of: "@Workflow",
     }),
+    // Copy `perAccount` by name, because the spread misses an inherited property, which the checks have accepted.
+    ...perAccount !== undefined && { perAccount },
     signals,
     routes,
-    expose: WORKFLOW_OPERATIONS.filter((name) =>
-      name === "start" || expose.includes(name) || routes[name] !== undefined
-    ),
+    expose: perAccount === undefined
+      ? []
+      : WORKFLOW_OPERATIONS.filter((name) =>
+        name === "start" || expose.includes(name) || routes[name] !== undefined
+      ),
     limit: options.limit === undefined ? undefined : limitOf(options.limit),
   };
 }

@@ -152,7 +152,7 @@ function partsOf(
   member: string,
 ): WorkflowParts {
   const { settings } = (scheduler as SchedulerResource).declaration;
-  const { name: storedName, version, input, output, signals } = settings;
+  const { name: storedName, version, input, output, signals, perAccount } = settings;
   return {
     scheduler,
     ...storedName !== undefined && { storedName },
@@ -166,7 +166,7 @@ function partsOf(
       input,
       output,
       signals,
-      ...settings.perAccount && { perAccount: true },
+      perAccount,
       inspect: (process, service) => process.use(scheduler).inspectorOf(service),
       replay: async (journal, replayOptions) =>
         (await import("./replay/exported.ts")).replayExportedJournal(journal, { ...replayOptions, settings }),

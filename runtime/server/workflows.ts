@@ -70,6 +70,8 @@ export interface WorkflowDefinition {
   readonly output?: AnySchema | undefined;
   /** Schemas of the signals, by name. */
   readonly signals: Readonly<Record<string, AnySchema>>;
+  /** Whether each run belongs to an account. @default {not stated: only the services of the mesh reach the runs} */
+  readonly perAccount?: boolean | undefined;
   /** Returns the inspector for this workflow in the named service of a process. */
   inspect(process: Pick<Context, "use">, service: string): Promise<WorkflowInspector>;
   /**

@@ -109,6 +109,7 @@ function hintForTypedClient(
     return `the client's url must end with ${router.prefix}, and nothing in front may remove that prefix`;
   }
   return router.namedAt(path) === undefined
-    ? "its service has not started, or the method has neither a route nor an entry in expose"
+    ? "its service has not started, or the method has neither a route nor an entry in expose, or it belongs to a " +
+      "workflow that does not state perAccount"
     : "the method has a route, so give createClient a contract or the option routes: true";
 }

@@ -9,7 +9,7 @@ import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } 
 import type { Clock, ServiceRecord } from "../../plugin.ts";
 import { isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
 import { Exclusions } from "./internal/exclusions.ts";
-import { meshExposureOf } from "./mesh_exposure.ts";
+import { type MeshExposure, meshExposureOf } from "./mesh_exposure.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer, WebAnswer } from "../../runtime/base/http/host.ts";
@@ -176,8 +176,8 @@ export async function openGateway(
   const { authorize, rate = web.rate, trustedProxies = web.trustedProxies, handlers = [] } = options;
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
-  const exposure = typeof expose === "object"
-    ? expose
+  const exposure: MeshExposure = typeof expose === "object"
+    ? { allows: (service, endpoint) => expose.allows(service, endpoint), update(): void {} }
     : meshExposureOf(expose, { log, checksExclusions: true });
   const onRoutesChanged = (routes: Routes, records: readonly ServiceRecord[]): void => {
     const seenRecords = records.filter((record) => !isUnlisted(record));

@@ -16,16 +16,24 @@ import {
   patternMatchesAnyRecord,
   patternsIn,
 } from "../routing/exposure.ts";
+import {
+  internalOperationsOf,
+  LACKS_PER_ACCOUNT,
+  patternsOfInternalStarts,
+} from "../routing/internal_workflows.ts";
 
 const LEFT_OUT =
   "a method is not served, because it has no guard and its service has guards: give it one or " +
   "allowPublic, or write its full name in expose, with ! if it is an inner method";
 const UNMATCHED_EXCLUSION =
   "an exclusion matches nothing, so the wildcards that it narrows expose nothing: correct it, or start its service";
+const INTERNAL_START = `a method that expose names is not served, because ${LACKS_PER_ACCOUNT}`;
+const INTERNAL_IN_OTHER_VERSION =
+  "a method is not served while a version runs in which its workflow does not state perAccount: stop that version";
 
 /** An exposure that depends on the services that have run. */
 export interface MeshExposure extends Exposure {
-  /** Matches the exclusions against the running services. One match is enough, because it rules out a typo. */
+  /** Takes the running services. For an exclusion, one match is enough, because it rules out a typo. */
   update(records: readonly ServiceRecord[]): void;
 }
 
@@ -45,6 +53,8 @@ export interface MeshExposureOptions {
  * - a method without a guard and without a route, in a service that has guards;
  * - the methods that an exclusion may have meant, until {@link MeshExposure.update} has seen a match of it.
  *
+ * A workflow is not exposed while one running version does not state `perAccount`, because a call may reach any version.
+ *
  * @throws {OptionError} If a pattern has invalid characters.
  */
 export function meshExposureOf(
@@ -55,6 +65,7 @@ export function meshExposureOf(
   const patternList = patternsIn(patterns);
   const inclusions = patternList.filter((pattern) => !pattern.startsWith("!"));
   let unmatchedExclusions = patternList.filter((pattern) => pattern.startsWith("!") && !checksExclusions);
+  let internalOperations = new Set<string>();
   const reportedNames = new Set<string>();
   const warnOnce = (message: string, field: "method" | "exclusion", name: string): void => {
     if (!reportedNames.has(name)) log.warn(message, { [field]: name });
@@ -66,10 +77,23 @@ export function meshExposureOf(
         !patternMatchesAnyRecord(pattern, records)
       );
       for (const pattern of unmatchedExclusions) warnOnce(UNMATCHED_EXCLUSION, "exclusion", pattern);
+      if (areInMesh) return;
+      internalOperations = new Set(
+        records.flatMap((record) =>
+          internalOperationsOf(record).flatMap((endpoint) => methodNamesOf(record, endpoint))
+        ),
+      );
+      for (const pattern of patternsOfInternalStarts(patterns, records)) {
+        warnOnce(INTERNAL_START, "method", pattern);
+      }
     },
     allows(service, endpoint) {
       if (!exposure.allows(service, endpoint)) return false;
       const names = methodNamesOf(service, endpoint);
+      if (names.some((name) => internalOperations.has(name))) {
+        warnOnce(INTERNAL_IN_OTHER_VERSION, "method", names[0]!);
+        return false;
+      }
       if (names.some((name) => inclusions.includes(name))) return true;
       const closedPrefixes = unmatchedExclusions.flatMap((pattern) => prefixesClosedBy(pattern, inclusions));
       if (closedPrefixes.some((prefix) => names.some((name) => name.startsWith(prefix)))) return false;

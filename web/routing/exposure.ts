@@ -30,7 +30,8 @@ const VALID_PATTERN = /^!?[\w.*-]+$/;
  *   `shop.`.
  * - `!shop.payments` excludes a service or a method, even if another rule exposes it.
  * - The handler `Debug`, and the services `muon.*` and `micro.*`, are never exposed.
- * - Of a workflow's operations, only `start` and those that the workflow itself exposes can be exposed.
+ * - Of a workflow's operations, only `start` and those that the workflow itself exposes can be exposed. If the workflow
+ *   does not state `perAccount`, none can.
  *
  * @param patterns The patterns, separated by commas. If it is `undefined`, only methods that declare `http` are
  *   exposed.

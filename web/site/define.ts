@@ -16,6 +16,7 @@ import type { Peer } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
 import { type Exposure, exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
+import { LACKS_PER_ACCOUNT, patternsOfInternalStarts } from "../routing/internal_workflows.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import { Admission } from "../access/admission.ts";
 import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
@@ -139,6 +140,9 @@ function openEntryPoint(
     ...site.checkRoutes().map(({ message }) => message),
     ...unmatchedPatterns.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
       `the exclusion ${pattern} in expose matches no service and no method of this process: correct it`
+    ),
+    ...patternsOfInternalStarts(expose, backend.catalog.records).map((pattern) =>
+      `expose names ${pattern}, but ${LACKS_PER_ACCOUNT}`
     ),
   ]);
   if (problems.size > 0) throw new TypeError(`The site cannot be served:\n- ${[...problems].join("\n- ")}`);

@@ -29,7 +29,7 @@ export function checkWorkflows(
   const meshOnlyEndpoint = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
   if (meshOnlyEndpoint !== undefined && options.public === "all") {
     throw new StartError(
-      `Anybody could call ${meshOnlyEndpoint.name}. Remove the option public: "all", or list each operation in expose of the workflow`,
+      `Anybody could call ${meshOnlyEndpoint.name}. Remove the option public: "all", or give the workflow perAccount, and list each operation in its option expose`,
     );
   }
 }

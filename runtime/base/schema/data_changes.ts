@@ -31,6 +31,8 @@ export interface WorkflowDescription {
   readonly output?: Record<string, unknown>;
   /** JSON Schemas of the stored data of the workflow's signals, by signal name. */
   readonly signals: Readonly<Record<string, Record<string, unknown>>>;
+  /** The workflow's option `perAccount`. @default {not stated, or described by 0.3.0 or earlier} */
+  readonly perAccount?: boolean;
 }
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
@@ -199,6 +201,11 @@ function compareWorkflow(
   if (after.version < before.version) {
     reportAbandoned(
       `has version ${after.version} now, so no node continues the runs of version ${before.version}`,
+    );
+  }
+  if (before.perAccount && !after.perAccount) {
+    reportAbandoned(
+      "has lost perAccount: true, so accounts no longer find their runs, and share the ids of new runs",
     );
   }
   if (after.input !== null) compareSchemas("input", before.input ?? {}, after.input);

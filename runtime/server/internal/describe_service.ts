@@ -93,6 +93,7 @@ function describeWorkflows({ jobs }: ServiceDefinition): WorkflowDescription[] {
       Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
     ),
     ...voidSignalsOf(workflow.signals),
+    ...workflow.perAccount !== undefined && { perAccount: workflow.perAccount },
   }));
 }
 

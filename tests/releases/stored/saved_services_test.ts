@@ -6,6 +6,14 @@ import { ROOT } from "../../../tools/runtimes.ts";
 import { readFixture, releasesSince } from "./fixture.ts";
 import { assertUnchanged, checkProgram } from "./saved_services.ts";
 
+test("a file of muon check --save keeps perAccount, and so shows its loss", async () => {
+  const edit = (source) => source.replace("@Workflow({", "@Workflow({ perAccount: true,");
+  const { lines } = await checkProgram(ROOT, { edit });
+  const { code, output } = await checkProgram(ROOT, { against: lines });
+  assert.match(output, /workflow ship: has lost perAccount: true/);
+  assert.equal(code, 1);
+});
+
 for (const release of releasesSince("1fa12b9b")) {
   test(`a file of muon check --save of ${release} fits the unchanged program`, async () => {
     await assertUnchanged(ROOT, (await readFixture(release, "saved_services")).records);

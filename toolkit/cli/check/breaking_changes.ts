@@ -1,6 +1,7 @@
 /** Finds the breaking changes and the warnings that `muon check` reports for a pair of versions. */
 import type { Stats } from "../../../runtime/server/debug.ts";
 import { breakingChanges, type EndpointDescription } from "../../../plugin.ts";
+import type { BreakingChange } from "../../../runtime/base/schema/breaking_changes.ts";
 import { type DataChange, dataChanges } from "../../../runtime/base/schema/data_changes.ts";
 import { isVoid, type Schema } from "../../../web/openapi/json_schema.ts";
 import { readStats } from "../../dashboard/stats.ts";
@@ -32,6 +33,7 @@ export function findingsIn(versionPairs: readonly VersionPair[]): readonly Break
       : [
         ...breakingChanges(oldDescription, newDescription),
         ...changedRoutes(oldDescription, newDescription),
+        ...closedWorkflows(oldDescription, newDescription),
       ];
     return changes.map(({ endpoint: endpointName, path, reason }) => ({
       service: newDescription.name,
@@ -120,6 +122,24 @@ function changedRoutes(oldDescription: ServiceDescription, newDescription: Servi
       reason: `was ${httpRoute}, and is ${newEndpoint.http ?? "gone"} now`,
     }];
   });
+}
+
+/**
+ * Returns a breaking change for each workflow that has lost `perAccount: false`. The loss of `true` is a change of stored
+ * data.
+ */
+function closedWorkflows(
+  oldDescription: ServiceDescription,
+  newDescription: ServiceDescription,
+): readonly BreakingChange[] {
+  return (newDescription.workflows ?? []).filter(({ name, perAccount }) =>
+    perAccount === undefined &&
+    oldDescription.workflows?.find((old) => old.name === name)?.perAccount === false
+  ).map(({ name }) => ({
+    endpoint: `workflow ${name}`,
+    path: "",
+    reason: "has lost perAccount: false, so users can no longer reach it",
+  }));
 }
 
 /**

@@ -13,7 +13,7 @@ function adviceFor({ data: dataChange }: BreakingChangeFinding): string {
   if (dataChange.kind === "workflow") {
     return dataChange.effect === "unreadable"
       ? "old runs get their stored values without a new default: keep the old form in the type, as optional or a union"
-      : "keep the workflow, its version and its signals until muon workflows shows no run that needs them";
+      : "keep the workflow, its version, its signals and perAccount until muon workflows shows no run that needs them";
   }
   if (dataChange.effect === "unreadable") {
     const consequence = dataChange.kind === "topic"

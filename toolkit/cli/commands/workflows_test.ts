@@ -390,6 +390,25 @@ test("muon check fails for a lower version, unless the workflow is accepted", as
   assert.equal((await cluster.muon("check shop --accept order")).code, 0);
 });
 
+test("muon check fails if a workflow loses perAccount, and not if it gains the option", async () => {
+  for (
+    const [old, now, expected] of [
+      [{ perAccount: true }, {}, /✗[^]*workflow order: has lost perAccount: true[^]*keep .* perAccount/],
+      [{ perAccount: true }, { perAccount: false }, /✗[^]*workflow order: has lost perAccount: true/],
+      [{ perAccount: false }, {}, /✗[^]*workflow order has lost perAccount: false/],
+      [{ perAccount: false }, { perAccount: false }, /✓/],
+      [{ perAccount: true }, { perAccount: true }, /✓/],
+      [{}, { perAccount: true }, /✓/],
+    ]
+  ) {
+    await using cluster = new VirtualCluster();
+    await startShop(cluster, old);
+    await startShop(cluster, now, "1.1.0");
+    const { out, err } = await cluster.muon("check shop");
+    assert.match(out + err, expected);
+  }
+});
+
 test("stored inputs and signals are compared as the outputs of their schemas", () => {
   const described = (options) => describeService(definitionOf(shopWith(order, options)));
   const changes = (old, now) => {
@@ -419,7 +438,8 @@ test("stored inputs and signals are compared as the outputs of their schemas", (
 
 test("get, call, types and openapi treat the operations of a workflow as methods", async () => {
   await using cluster = new VirtualCluster();
-  await startShop(cluster, { input: z.object({ cents: z.int() }), signals: { a: z.int(), b: z.string() } });
+  const signals = { a: z.int(), b: z.string() };
+  await startShop(cluster, { input: z.object({ cents: z.int() }), signals, perAccount: false });
   for (const command of ["get", "types"]) {
     assert.match(
       (await cluster.muon(`${command} shop`)).out,

@@ -9,7 +9,7 @@ import type { Clock, ServiceRecord } from "../../../plugin.ts";
 import { registerGatewayTraffic } from "../../../runtime/mesh/mesh_core.ts";
 import { checkServiceName } from "../../../runtime/base/model/definition.ts";
 import { Catalog } from "../catalog.ts";
-import type { Exposure } from "../../routing/exposure.ts";
+import type { MeshExposure } from "../mesh_exposure.ts";
 import { Absences } from "../../routing/missing_services.ts";
 import type { Backend } from "../../calls/backend.ts";
 import { createForwarder, createSocketForwarder, type ForwardOptions } from "../forward.ts";
@@ -25,7 +25,7 @@ export interface MeshBackendOptions extends ForwardOptions {
   /** Queues calls while the thread is busy. @default {calls start when they arrive} */
   readonly queue?: CallQueue | undefined;
   /** Which methods may be called. */
-  readonly exposure: Exposure;
+  readonly exposure: MeshExposure;
   /** The names of services that are expected to start. */
   readonly expect: readonly string[];
   /** Called when the exposed methods have changed, and once at the start. `records` include services that have left. */
@@ -88,6 +88,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
   /** Computes the routes after a change of the registry. Running calls are not affected. */
   #rebuildRoutes(catalog: Catalog): void {
     this.absences.update(catalog.records);
+    this.#options.exposure.update(catalog.records);
     const missingRecords = this.absences.records;
     const routes = this.#routes = new Routes(catalog, {
       exposure: this.#options.exposure,
