@@ -9,6 +9,7 @@ import { after, test } from "node:test";
 import { system } from "../../../mod.ts";
 import { SILENT } from "../../../runtime/base/log/log.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
+import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { connectNats } from "./nats.ts";
@@ -91,4 +92,18 @@ test("a .creds file logs in, and is read again for the next connection", { skip 
 test("a server without TLS is refused at once if the address demands it", { skip }, async () => {
   await using server = await startServer("nats");
   await assert.rejects(logIn(`tls://${server.address}`), /tls.*Check the address and the certificates$/);
+});
+
+test("the refusal of a client without a certificate names the variables for one", { skip }, async () => {
+  const [ca, cert, key] = [file("ca", CA_CERT), file("cert", SERVER_CERT), file("key", SERVER_KEY)];
+  await using server = await startServer("nats", {
+    args: ["--tlsverify", "--tlscacert", ca, "--tlscert", cert, "--tlskey", key],
+  });
+  // Let a minute pass at each look at the clock, so that muon does not wait for the server to start.
+  let now = 0;
+  const hurried = { ...clock, now: () => now += 60_000 };
+  await assert.rejects(
+    connectNats({ address: `tls://${server.address}`, clock: hurried, log: SILENT, tls: { ca: CA_CERT } }),
+    /client certificate.*NATS_CERT and NATS_KEY/,
+  );
 });

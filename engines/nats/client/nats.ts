@@ -21,7 +21,11 @@ import {
   parseAddress,
   TEXT_VALUE,
 } from "../../../runtime/base/system/server_address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import {
+  EngineError,
+  type EngineFailure,
+  isConnectionCut,
+} from "../../../runtime/base/system/server_errors.ts";
 import type { Environment } from "../../../runtime/base/system/secret_files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
 import { guardAgainstEarlySocketErrors } from "./early_alerts.ts";
@@ -509,7 +513,7 @@ async function openConnection(
         await sleep(clock, RECONNECT_DELAY);
         continue;
       }
-      const advice = adviceFor(cause);
+      const advice = adviceFor(cause, { usesTls });
       const message = `Cannot connect to NATS at ${address.text}: ${messageOf(cause)}. ${advice}`;
       throw withReason(
         new StartError(message, { cause }),
@@ -520,16 +524,17 @@ async function openConnection(
 }
 
 /** Returns the advice that is added to the error message of a failed connection. */
-function adviceFor(error: unknown): string {
+function adviceFor(error: unknown, { usesTls }: { readonly usesTls: boolean }): string {
   if (isLoginRefused(error)) {
     return "Write the user and password into the address, or name a file in NATS_CREDS or NATS_NKEY";
   }
-  if (!isServerUnavailable(error)) return "Check the address and the certificates";
-  // Mention client certificates on a timeout. With TLS 1.3, a server refuses a client only after the handshake, and the
-  // package ignores that alert and keeps waiting.
-  if (isError(error) && error.name === "TimeoutError") {
+  // With TLS 1.3, a server refuses a client only after the handshake. Depending on the runtime and on the version of the
+  // package, that shows as a timeout, as the server's alert, or as a cut connection.
+  const hasTimedOut = isError(error) && error.name === "TimeoutError";
+  if (hasTimedOut || /\balert\b/.test(messageOf(error)) || usesTls && isConnectionCut(error)) {
     return "Check the address. If the server demands a client certificate, name one that it trusts in NATS_CERT and NATS_KEY";
   }
+  if (!isServerUnavailable(error)) return "Check the address and the certificates";
   return 'Start a server with "nats-server -js", or say where it is, as in --kv, --registry_address, --broker_address ' +
     "or --transport_address";
 }

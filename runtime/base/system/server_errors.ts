@@ -89,14 +89,18 @@ export function isServerDown(error: unknown): boolean {
     error instanceof MuonError && (error.status === "unavailable" || error.status === "deadline_exceeded");
 }
 
+/** Whether the other side has cut a connection. Bun reports `EBADF` for a write after a TLS alert. */
+export function isConnectionCut(error: unknown): boolean {
+  const { code, cause } = Object(error);
+  return ["EPROTO", "EPIPE", "ECONNRESET", "EBADF"].includes(code ?? cause?.code);
+}
+
 /**
  * Returns a hint about client certificates if a TLS connection was cut, or else `""`. The hint is needed because the
  * TLS alert with which a server refuses a client is often lost.
  */
 export function certificateAdvice(error: unknown): string {
-  const { code, cause } = Object(error);
-  const isConnectionCut = ["EPROTO", "EPIPE", "ECONNRESET"].includes(code ?? cause?.code);
-  return isConnectionCut ? " (the server may demand a client certificate: --tls_cert_file)" : "";
+  return isConnectionCut(error) ? " (the server may demand a client certificate: --tls_cert_file)" : "";
 }
 
 /**
