@@ -173,6 +173,9 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
       const counter = engine === "mysql" ? "Innodb_rows_read" : "Rows_read";
       const status = `${engine === "mysql" ? "performance_schema" : "information_schema"}.global_status`;
       async function meter() {
+        // Sample every page. From the default of 20 random pages, MariaDB sometimes takes the table for so small that it
+        // prefers a scan to the index for 1,000 values.
+        await database.sql("ALTER TABLE muon_kv STATS_SAMPLE_PAGES = 65535");
         await database.sql("ANALYZE TABLE muon_kv");
         const select = `SELECT variable_value FROM ${status} WHERE variable_name = '${counter}'`;
         return async () => Number(await database.sql(select));
