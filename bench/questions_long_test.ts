@@ -1,4 +1,3 @@
-import { questions } from "./questions.ts";
-import { smoke } from "./smoke.ts";
+import { smokeOthers } from "./smoke_parts.ts";
 
-for (const question of await questions()) smoke(question);
+await smokeOthers();

@@ -1,0 +1,3 @@
+import { smokePart } from "./smoke_parts.ts";
+
+await smokePart("stores");
