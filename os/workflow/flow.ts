@@ -43,11 +43,20 @@ export interface StepOptions<T> {
   ) => unknown;
   /**
    * How the step is retried after a failure. Its undo has the same policy, or the default policy if the step allows
-   * fewer than 20 attempts.
+   * fewer than 20 attempts. An undo has no time limit.
    *
    * @default {20 attempts, with pauses that grow from 1 s to 1 minute}
    */
-  readonly retry?: Partial<RetryPolicy>;
+  readonly retry?: Partial<RetryPolicy> & {
+    /**
+     * One time limit for all attempts of the step, in ms from the first attempt. At that time, a running attempt is
+     * aborted, and `flow.step` throws the error of the last attempt. An aborted attempt may have had its effect. The
+     * limit outlasts a crash, and replaces the default of 20 attempts.
+     *
+     * @default {no limit}
+     */
+    readonly for?: number;
+  };
   /**
    * Called with the error of a failed attempt before the step is retried. Returns the delay before the next attempt in
    * ms, for example from a `Retry-After` header, or `undefined` to use the delay of `retry`. The failed attempt still
@@ -109,8 +118,8 @@ export interface Flow<S extends Signals = Record<never, never>> {
   /**
    * Runs `work` at least once, and records its output once.
    *
-   * @throws {MuonError} If the work fails with a deliberate error, or has used up its own attempts. A fault (a bug, an
-   *   outage or a store's refusal) blocks the run instead, unless the workflow has `onFault: "fail"`.
+   * @throws {MuonError} If the work fails with a deliberate error, or has used up its own attempts or time. A fault (a
+   *   bug, an outage or a store's refusal) blocks the run instead, unless the workflow has `onFault: "fail"`.
    */
   step<T>(
     name: string,

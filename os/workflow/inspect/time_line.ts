@@ -79,15 +79,18 @@ function taskKeyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
 }
 
 function applyJournalEntry(previous: TimedTask | undefined, journalEntry: JournalTaskEntry): TimedTask {
-  const { kind, type, name, time, until, signal } = journalEntry;
+  const { kind, type, name, time, signal } = journalEntry;
+  // The time limit of a step begins and ends with entries that are no attempts.
+  const until = kind === "open" && type === "step" ? previous?.until : journalEntry.until;
+  const isAttempt = !journalEntry.isUncounted || journalEntry.began !== undefined;
   const { began = journalEntry.began ?? time, failures = 0, failedAt = [], reason } = previous ?? {};
-  const failureFields = kind === "retry" || kind === "error"
+  const failureFields = (kind === "retry" || kind === "error") && isAttempt
     ? {
       failures: failures + 1,
       failedAt: [...failedAt, time].slice(-MAX_LISTED_FAILURES),
       reason: journalEntry.reason,
     }
-    : { failures, failedAt, reason };
+    : { failures, failedAt, reason: journalEntry.reason ?? reason };
   const child = journalEntry.child ?? previous?.child;
   const task = { type, name, began, ...failureFields, ...child && { child } };
   if (kind === "open" || kind === "retry" || kind === "cancel") return { ...task, outcome: "open", until };

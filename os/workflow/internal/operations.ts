@@ -34,6 +34,7 @@ import { deleteRun } from "../store/deletion.ts";
 import {
   endedRunRecord,
   isWaitingToBegin,
+  resumptionOf,
   type RunRecord,
   statusOf,
   type StoredRunRecord,
@@ -196,22 +197,29 @@ export class WorkflowOperations {
 
   /** Makes a blocked run due now. */
   async resume({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#updateRunRecord(id, call, (runRecord, now) => {
+    await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
-      return runRecord.state === "blocked"
-        ? { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined } }
-        : undefined;
+      return runRecord.state === "blocked" ? await this.#resumed({ id, runRecord }, now) : undefined;
     });
   }
 
   /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
   async resumeWithNewKey({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#updateRunRecord(id, call, async (runRecord, now) => ({
-      runRecord: {
-        ...wokenRunRecord(await withNewKey(this.#dependencies.runs, { id, runRecord }), now),
-        blocks: undefined,
-      },
-    }));
+    await this.#updateRunRecord(
+      id,
+      call,
+      async (runRecord, now) =>
+        await this.#resumed(
+          { id, runRecord: await withNewKey(this.#dependencies.runs, { id, runRecord }) },
+          now,
+        ),
+    );
+  }
+
+  async #resumed({ id, runRecord }: Omit<StoredRunRecord, "revision">, now: number): Promise<RunChange> {
+    const { journalEntries } = await this.#dependencies.runs.journal(id, runRecord);
+    const resumed = resumptionOf(journalEntries, now);
+    return { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined, resumed } };
   }
 
   /** For operators: continues a failed run, if it has undone nothing. */

@@ -59,8 +59,8 @@ export interface JournalStartEntry {
 /** A journal entry about a step, sleep, wait, call or undo. */
 export interface JournalTaskEntry {
   /**
-   * What happened to the task. `open` begins a sleep, wait or call, `retry` is a failed attempt, and `cancel` cancels a
-   * child. `ok` and `error` end the task.
+   * What happened to the task. `open` begins a sleep, a wait, a call or the time limit of a step. `retry` is a failed
+   * attempt, and `cancel` cancels a child. `ok` and `error` end the task.
    */
   readonly kind: "open" | "retry" | "cancel" | "ok" | "error";
   /** The time of the entry. */
@@ -69,7 +69,10 @@ export interface JournalTaskEntry {
   readonly type: TaskType;
   /** The name of the task. */
   readonly name: string;
-  /** The output of a step, its error, or the data of a signal. */
+  /**
+   * The output of a step, its error, or the data of a signal. A `retry` entry has the error only if the step's time
+   * limit may end before the next attempt.
+   */
   readonly value?: Uint8Array | undefined;
   /** When the attempt began. */
   readonly began?: number;
@@ -85,6 +88,11 @@ export interface JournalTaskEntry {
   readonly hasUndone?: true;
   /** Whether this failed attempt blocked the run until an operator resumes it, because a call may have taken effect. */
   readonly neededOperator?: true;
+  /**
+   * Set if the entry uses up no attempt: `resume` has begun the attempt before its time, or the time limit has ended
+   * while no attempt was running. In the second case, the entry has no `began`.
+   */
+  readonly isUncounted?: true;
   /** Set if this failed attempt has sent a call with an idempotency key. */
   readonly sentKeys?: SentKeys;
   /** Why the attempt has failed, for people. */
@@ -111,6 +119,11 @@ export interface JournalRunEntry extends RunExplanation {
 
 /** A journal entry, which records something that has happened in a run. Times are in ms since the epoch. */
 export type JournalEntry = JournalStartEntry | JournalTaskEntry | JournalRunEntry;
+
+/** Whether a journal entry belongs to a step or an undo. No rewrite of a journal adds or removes such an entry. */
+export function isStepEntry(journalEntry: JournalEntry): boolean {
+  return "type" in journalEntry && (journalEntry.type === "step" || journalEntry.type === "undo");
+}
 
 /** The `id` of the errors of workflows. */
 export const WORKFLOW_ERROR_ID = "muon.workflow";

@@ -18,6 +18,7 @@ import {
   decode,
   decodeError,
   encodeValue,
+  isStepEntry,
   type JournalEntry,
   type JournalRunEntry,
   type JournalStartEntry,
@@ -136,6 +137,7 @@ export class Replay {
   /** Maps each result of `flow.restart` to its encoded input. */
   readonly #restartInputsByResult = new Map<unknown, Uint8Array>();
   readonly #waits = new OpenWaits();
+  #stepEntryCount = 0;
   #now: number;
   #isInMethodTick = false;
   #isNewEntry = false;
@@ -183,6 +185,7 @@ export class Replay {
       case "end":
         return undefined;
       default:
+        if (isStepEntry(journalEntry)) this.#stepEntryCount++;
         return journalEntry.type === "undo" && this.#usedNames.has(journalEntry.name)
           ? this.#applyToUndo(journalEntry)
           : this.#applyToTask(journalEntry);
@@ -220,10 +223,15 @@ export class Replay {
     } else if (journalEntry.kind === "ok" || journalEntry.kind === "error") {
       return this.#endTask(task, journalEntry);
     } else if (task.type === "call") applyToCall(task, journalEntry);
-    else {
+    else if (isStep(task) && journalEntry.kind === "open") {
+      task.limitBeganAt = journalEntry.time;
+      task.lastEntry ??= { number: this.#stepEntryCount };
+    } else {
       task.until = journalEntry.until ?? Infinity;
       if (isStep(task)) {
-        task.failedAttemptCount++;
+        const { value, reason, isUncounted } = journalEntry;
+        if (!isUncounted) task.failedAttemptCount++;
+        task.lastEntry = { number: this.#stepEntryCount, value, reason };
         task.neededOperator ||= journalEntry.neededOperator;
         applySentKeys(task, journalEntry.sentKeys);
       } else if (task.type === "wait") this.#waits.onWaitBegun(task);

@@ -9,11 +9,16 @@ import { EVENT_TIMEOUT } from "../../../runtime/events/events.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { timeoutProblem } from "../../../runtime/base/model/definition.ts";
 import { valueText } from "../../../runtime/base/model/errors.ts";
-import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/base/model/policy.ts";
+import {
+  checkNames,
+  numbersOf,
+  type RetryPolicy,
+  retryPolicyOf,
+} from "../../../runtime/base/model/policy.ts";
 import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../internal/schemas.ts";
-import { encodeValue, type SentKeys } from "./journal_entries.ts";
+import { encodeValue, type JournalTaskEntry, type SentKeys } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */
 export interface Step {
@@ -33,8 +38,17 @@ export interface Step {
   readonly hasExplicitAttemptLimit: boolean;
   /** Timeout of one attempt, in ms. */
   readonly timeout: number;
-  /** Number of recorded attempts that have failed. */
+  /** The option `retry.for`: the time for all attempts, in ms. @default {no limit} */
+  readonly timeLimit: number | undefined;
+  /** When the time limit began, or `undefined` until the journal has recorded that. */
+  limitBeganAt?: number | undefined;
+  /** Number of recorded attempts that have failed, and that count toward `retry.attempts`. */
   failedAttemptCount: number;
+  /**
+   * From the entry of the last failed attempt, or else from the entry that began the time limit. `number` counts the
+   * journal's entries of steps and undos, from 1.
+   */
+  lastEntry?: { readonly number: number } & Pick<JournalTaskEntry, "value" | "reason"> | undefined;
   /** Whether a failed attempt has blocked the run until an operator resumes it. @default {false} */
   neededOperator?: boolean | undefined;
   /** From the first failed attempt that has sent an idempotency key, since the step got its current key. */
@@ -103,6 +117,11 @@ export function isSleepOrWait(task: Task): task is SleepOrWait {
   return task.type === "sleep" || task.type === "wait";
 }
 
+/** Returns when the time limit of a step ends, or `Infinity` if it has none, or the limit has not begun. */
+export function stepDeadlineOf({ limitBeganAt = Infinity, timeLimit = Infinity }: Step): number {
+  return Math.ceil(limitBeganAt + timeLimit);
+}
+
 /** Returns a label for a task in messages, such as `the step "charge"`. */
 export function taskLabelOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `the ${type === "undo" ? "undo of" : type} ${valueText(name)}`;
@@ -130,13 +149,14 @@ export function createStepTask(name: string, work: Step["work"], options: StepOp
   checkFunctions({ undo, retryAfter });
   const problem = timeoutProblem(timeout);
   if (problem !== undefined) throw new RangeError(problem);
-  const retryPolicy = options.retry === undefined ? STORED_RETRY : retryPolicyOf(options.retry, STORED_RETRY);
+  const { retry, timeLimit } = options.retry === undefined ? DEFAULT_RETRY : parseRetry(options.retry);
   return {
     type: "step",
     name,
     work,
     undo,
-    retry: retryPolicy,
+    retry,
+    timeLimit,
     retryAfter,
     hasExplicitAttemptLimit: options.retry?.attempts !== undefined,
     timeout: timeout > MAX_DELAY ? Infinity : timeout,
@@ -144,17 +164,31 @@ export function createStepTask(name: string, work: Step["work"], options: StepOp
   };
 }
 
+const DEFAULT_RETRY = { retry: STORED_RETRY, timeLimit: undefined } as const;
+
+function parseRetry(given: StepOptions<unknown>["retry"]): Pick<Step, "retry" | "timeLimit"> {
+  checkNames(given, { names: [...Object.keys(STORED_RETRY), "for"], of: "retry" });
+  const { for: timeLimit, ...policy } = given ?? {};
+  if (timeLimit === undefined) return { retry: retryPolicyOf(policy, STORED_RETRY), timeLimit };
+  numbersOf({}, { defaults: { for: timeLimit }, rules: { for: { from: 0, above: true } }, of: "retry" });
+  return { retry: retryPolicyOf(policy, { ...STORED_RETRY, attempts: Infinity }), timeLimit };
+}
+
 /**
  * Returns the undo of a step or a call. If the step allows fewer attempts than the default, the undo gets the default
- * policy: even a step that must not be repeated needs an undo that outlasts a short outage.
+ * policy: even a step that must not be repeated needs an undo that outlasts a short outage. For the same reason, an
+ * undo has no time limit, and so keeps the default number of attempts.
  */
 export function createUndoTask(task: Step | ChildCall): Step {
   const step = task.type === "call" ? { ...createStepTask(task.name, () => {}), undo: task.undo } : task;
   const hasFewAttempts = step.retry.attempts < STORED_RETRY.attempts;
   return {
     ...step,
+    ...step.timeLimit !== undefined && !step.hasExplicitAttemptLimit &&
+      { retry: { ...step.retry, attempts: STORED_RETRY.attempts } },
     ...hasFewAttempts && { retry: STORED_RETRY, hasExplicitAttemptLimit: false },
     type: "undo",
+    timeLimit: undefined,
     failedAttemptCount: 0,
     sentKeys: undefined,
     until: undefined,

@@ -36,6 +36,8 @@ export interface RetryPlan {
   readonly earlyRewrites: readonly JournalBatch[];
   /** The journal batches to replace in the same commit as the run record. */
   readonly finalRewrites: readonly JournalBatch[];
+  /** The run's journal entries, if a step has a time limit. The retry then counts as a resumption. */
+  readonly entriesToResume: readonly JournalEntry[] | undefined;
   /** The plans for the children whose errors made the run fail, and for the children that the run has canceled. */
   readonly children: readonly RetryPlan[];
 }
@@ -92,8 +94,11 @@ export async function planRetry(
       journalEntry.kind === "cancel" || errorsToRetry.has(journalEntry as JournalTaskEntry)
     )
   );
+  const taskEntries = taskEntriesIn(batches);
+  const hasTimeLimit = taskEntries.some(({ kind, type }) => kind === "open" && type === "step");
   return {
     engine,
+    entriesToResume: hasTimeLimit ? taskEntries : undefined,
     storedRun: stored,
     limit: engine.dependencies.limiters.limitFor(
       decode(batches[0]!.journalEntries[0]!.value),

@@ -8,7 +8,7 @@
 import { CONFLICT } from "../../kv/key_mutexes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { encode } from "../replay/journal_entries.ts";
-import type { RunRecord } from "../store/run_record.ts";
+import { resumptionOf, type RunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 import type { JournalBatch, WorkflowStoreCall } from "../store/run_store.ts";
 import { cannotRetryError, planRetry, type RetryingEngine, type RetryPlan } from "./plan.ts";
@@ -53,6 +53,7 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     }
   }
   const limiterEntry = limit && await limiters.prepareEntry(limit, id);
+  const now = Math.floor(clock.wall());
   const runRecord: RunRecord = {
     ...endedRecord,
     ended: undefined,
@@ -64,7 +65,8 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     takeovers: undefined,
     state: "running",
     rewrites: (endedRecord.rewrites ?? 0) + 1,
-    due: Math.floor(clock.wall()),
+    due: now,
+    resumed: plan.entriesToResume && resumptionOf(plan.entriesToResume, now),
     ...limiterEntry &&
       { due: undefined, ...limiterEntry.admission, requeued: true },
   };

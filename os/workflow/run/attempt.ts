@@ -16,6 +16,7 @@ import { hasUnknownOutcome } from "../../../runtime/base/model/own_errors.ts";
 import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/base/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
+import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import { joinSpan } from "../../../runtime/server/server.ts";
 import { unwrapAbort } from "../../../runtime/base/log/causes.ts";
 import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
@@ -36,9 +37,10 @@ import {
   toLoggableError,
   WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
-import { type Step, taskLabelOf } from "../replay/tasks.ts";
+import { type Step, stepDeadlineOf, taskLabelOf } from "../replay/tasks.ts";
 import type { RunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
+import { isResumedAfterLimit, timeLimitError } from "./idle_steps.ts";
 import { isDeliberate } from "./uncaught_faults.ts";
 
 /** The run that an attempt belongs to. */
@@ -57,6 +59,8 @@ export interface AttemptScope {
   readonly failsOnlyOnDeliberateErrors: boolean;
   /** How often an operator has given each task a new key, from the run record. */
   readonly newKeys: RunRecord["newKeys"];
+  /** The last resumption of the run, from the run record. */
+  readonly resumed: RunRecord["resumed"];
   /** Takes the progress that the step reports, as JSON. */
   readonly onProgress: (json: string) => void;
 }
@@ -123,6 +127,12 @@ export class RunningAttempt implements Carrier, CallRepeater {
   #hasSentKeys = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
+  /** The time after which the attempt is aborted, in ms: the step's timeout, or what is left of its time limit. */
+  readonly #timeout: number;
+  /** Whether the step's time limit determines the timeout. */
+  readonly #endsWithLimit: boolean;
+  /** Whether the attempt has failed at or after the end of the step's time limit. */
+  #isOutOfTime = false;
   readonly #result = Promise.withResolvers<unknown>();
   #controller: AbortController | undefined;
   #onSignalFirstRead: (() => void) | undefined;
@@ -130,9 +140,13 @@ export class RunningAttempt implements Carrier, CallRepeater {
   constructor(scope: AttemptScope, step: Step) {
     this.#scope = scope;
     this.#step = step;
-    this.deadline = step.timeout === Infinity
-      ? undefined
-      : scope.dependencies.system.clock.now() + step.timeout;
+    const { clock } = scope.dependencies.system;
+    const timeLeft = isResumedAfterLimit(step, scope.resumed)
+      ? step.timeLimit!
+      : Math.max(0, stepDeadlineOf(step) - clock.wall());
+    this.#endsWithLimit = timeLeft <= Math.min(step.timeout, MAX_DELAY);
+    this.#timeout = this.#endsWithLimit ? timeLeft : step.timeout;
+    this.deadline = this.#timeout === Infinity ? undefined : clock.now() + this.#timeout;
   }
 
   /**
@@ -193,7 +207,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
   /** Runs the step's work, and returns the journal entry to record. Never rejects. */
   async run(): Promise<JournalTaskEntry> {
     const { dependencies: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
-    const { type, name, timeout } = this.#step;
+    const { type, name } = this.#step;
     const ctx = new StepContext(this.#scope, this.#step, this);
     ctx.onProgress = this.#scope.onProgress;
     const traceparent = ctx.metadata.get(TRACEPARENT)!;
@@ -203,10 +217,9 @@ export class RunningAttempt implements Carrier, CallRepeater {
       joinSpan(ctx, recorder.open(spanInfo, traceparent, ctx.metadata));
     }
     const beganAt = Math.floor(clock.wall());
-    const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
-      const message = `The timeout of ${taskLabelOf(this.#step)} is over after ${timeout} ms`;
-      this.abandon(new MuonError("deadline_exceeded", message, { id: WORKFLOW_ERROR_ID }));
-    });
+    const timer = this.#timeout === Infinity
+      ? undefined
+      : clock.after(this.#timeout, () => this.#onTimeout());
     let spanEnd: SpanEnd = {};
     let failure: unknown;
     let hasReturned = false;
@@ -236,6 +249,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
       if (ctx.span === undefined) {
         recorder?.keep({ ...spanInfo, ...spanEnd, ms: clock.wall() - beganAt }, traceparent);
       }
+      this.#isOutOfTime ||= clock.wall() >= stepDeadlineOf(this.#step);
       this.hasUnknownOutcome = hasUnknownOutcome(error);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
       this.needsOperator = this.blocksRun && this.#scope.failsOnlyOnDeliberateErrors &&
@@ -256,6 +270,18 @@ export class RunningAttempt implements Carrier, CallRepeater {
     }
   }
 
+  #onTimeout(): void {
+    this.#isOutOfTime = this.#endsWithLimit;
+    if (this.#endsWithLimit) return this.abandon(timeLimitError(this.#step));
+    const message = `The timeout of ${taskLabelOf(this.#step)} is over after ${this.#timeout} ms`;
+    this.abandon(new MuonError("deadline_exceeded", message, { id: WORKFLOW_ERROR_ID }));
+  }
+
+  /** Whether the step has used up its attempts with this attempt. */
+  get #isLastAttempt(): boolean {
+    return this.#step.failedAttemptCount + 1 >= this.#step.retry.attempts;
+  }
+
   async #runWork(ctx: StepContext): Promise<unknown> {
     const { dependencies: { workflow }, id, start, newKeys } = this.#scope;
     const { type, name, work, undo, output, failedAttemptCount } = this.#step;
@@ -273,14 +299,8 @@ export class RunningAttempt implements Carrier, CallRepeater {
 
   /** @param hasReturned Whether the work itself has succeeded, so that the error concerns its output. */
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
-    const {
-      type,
-      retry,
-      failedAttemptCount,
-      hasExplicitAttemptLimit,
-      neededOperator,
-    } = this.#step;
-    const isLastAttempt = failedAttemptCount + 1 >= retry.attempts;
+    const { type, hasExplicitAttemptLimit, neededOperator } = this.#step;
+    const isLastAttempt = this.#isLastAttempt;
     if (this.#scope.onFault !== "block") return false;
     // Only a deliberate error may reach the method. A `catch` would mistake any other for a refusal, and might, for
     // example, charge another card. And once a `catch` or `finally` has run a step, this step could never run again.
@@ -288,7 +308,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
       (!isDeliberate(error) || this.#isRefusedCaller(error));
     // If the step has already needed an operator, an unknown outcome blocks the run even after the last attempt.
     // Otherwise each `resume` would use up an attempt, until the last attempt throws.
-    if (isLastAttempt && hasExplicitAttemptLimit) {
+    if (this.#isOutOfTime || (isLastAttempt && hasExplicitAttemptLimit)) {
       return isFault && this.hasUnknownOutcome && neededOperator === true;
     }
     // Any other error of an undo is recorded, and the run then waits for `resume`.
@@ -313,24 +333,25 @@ export class RunningAttempt implements Carrier, CallRepeater {
     const { clock, random } = this.#scope.dependencies.system;
     const { type, name, retry, failedAttemptCount } = this.#step;
     const time = Math.floor(clock.wall());
+    const deadline = stepDeadlineOf(this.#step);
+    // Record a refusal of this caller as muon's own, so that it is not deliberate in any replay.
+    const errorField = (): Pick<JournalTaskEntry, "value"> => ({
+      value: encodeError(error, this.#isRefusedCaller(error) ? "refused" : undefined),
+    });
     // Make the step due immediately, so that it runs as soon as the run is resumed. The run record determines when a
     // blocked run is tried again.
-    if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
-    if (!isUnexpectedFailure(error) || failedAttemptCount + 1 >= retry.attempts) {
-      // Record a refusal of this caller as muon's own, so that it is not deliberate in any replay.
-      return {
-        kind: "error",
-        type,
-        name,
-        time,
-        value: encodeError(error, this.#isRefusedCaller(error) ? "refused" : undefined),
-      };
+    if (this.blocksRun) {
+      return { kind: "retry", type, name, time, until: time, ...deadline < Infinity && errorField() };
+    }
+    if (!isUnexpectedFailure(error) || this.#isLastAttempt || this.#isOutOfTime) {
+      return { kind: "error", type, name, time, ...errorField() };
     }
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
     // NaN.
     const delay = customRetryDelay() ??
       retryDelay(retry, Math.min(failedAttemptCount + 1, 1_000), random.next());
-    return { kind: "retry", type, name, time, until: time + Math.ceil(delay) };
+    const until = Math.min(time + Math.ceil(delay), deadline);
+    return { kind: "retry", type, name, time, until, ...until === deadline && errorField() };
   }
 
   /**

@@ -17,7 +17,7 @@ import {
   WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
-import { isSleepOrWait, isStep, type Step, type Task, taskLabelOf } from "../replay/tasks.ts";
+import { isSleepOrWait, isStep, type Step, stepDeadlineOf, type Task, taskLabelOf } from "../replay/tasks.ts";
 import { endedRunRecord, type RunRecord, toDueTime } from "../store/run_record.ts";
 import type { RunningAttempt } from "./attempt.ts";
 import { type ChildTask, nextChildTask } from "./calls.ts";
@@ -28,6 +28,7 @@ import {
   type EntriesToRecord,
   restartedRunRecord,
 } from "./run_records.ts";
+import { expiryEntryOf, planIdleSteps } from "./idle_steps.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 import { endedSleepsAndWaits, openEntryOf } from "./sleeps_and_waits.ts";
 
@@ -218,7 +219,13 @@ function blockForFault(
     });
     return { journalEntries, recordOnRelease: { ...blockedRecord, due: undefined } };
   }
-  return { journalEntries, recordOnRelease: blockedByAttempt(activeRecord, fault, { now }) };
+  const blockedRecord = blockedByAttempt(activeRecord, fault, { now });
+  // Try the run again no later than the end of a time limit, because its step must throw then.
+  const dueAt = replay.tasks().filter(isStep).reduce(
+    (earliest, step) => Math.min(earliest, stepDeadlineOf(step)),
+    blockedRecord.due!,
+  );
+  return { journalEntries, recordOnRelease: { ...blockedRecord, due: Math.max(now, dueAt) } };
 }
 
 function blockedByAttempt(
@@ -312,18 +319,25 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
     now,
   } = situation;
   const idleSteps = tasks.filter(isStep).filter(({ name }) => !activeAttempts.has(name));
-  const stepsToBegin = isStopping ? [] : idleSteps.filter(({ until = now }) => until <= now);
+  const { stepsToBegin, limitEntries, expiredSteps, waitingSteps } = planIdleSteps(idleSteps, {
+    resumed: runRecord.resumed,
+    isStopping,
+    now,
+  });
+  // Tasks end in the order of their times, also if no node was running at those times.
+  const firstExpiry = expiredSteps[0] === undefined ? Infinity : stepDeadlineOf(expiredSteps[0]);
+  const firstStepEnd = finishedEntries.reduce((earliest, { time }) => Math.min(earliest, time), firstExpiry);
   const pauses = tasks.filter(isSleepOrWait);
   // End only one sleep or wait per commit, because the method may then wait for a signal that arrived before the next
   // sleep or wait ended.
   const [endedPause] = endedSleepsAndWaits(pauses, runRecord.inbox, now);
   const unopenedPauses = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
-  const openEntries = unopenedPauses.map((pause) => openEntryOf(pause, now));
+  const openEntries = [...unopenedPauses.map((pause) => openEntryOf(pause, now)), ...limitEntries];
   const calls = tasks.filter((task) => task.type === "call");
   const isUndoing = replay.undoStartEntry !== undefined;
   const { childTask, dueAt: childTaskAt = Infinity } =
     nextChildTask(calls, { runRecord, isUndoing, now, until: endedPause?.endedAt ?? Infinity }) ?? {};
-  if (childTaskAt <= now && !isStopping && finishedEntries.every(({ time }) => time > childTaskAt)) {
+  if (childTaskAt <= now && !isStopping && firstStepEnd > childTaskAt) {
     // Record new sleeps and waits before the child task, so that they begin when the method requests them, however long
     // the child tasks take.
     return openEntries.length > 0
@@ -332,7 +346,7 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   }
   if (
     endedPause !== undefined && childTaskAt > now &&
-    finishedEntries.every(({ time }) => time > endedPause.endedAt)
+    firstStepEnd > endedPause.endedAt
   ) {
     const { pause: { type, name }, receivedSignal } = endedPause;
     return {
@@ -347,12 +361,16 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
       }],
     };
   }
-  const journalEntries = firstCommitBatchOf([...openEntries, ...finishedEntries]);
+  // End only one expired step per commit, because another task may have ended between two limits.
+  const expiryEntries = expiredSteps.slice(0, 1).map((step) => expiryEntryOf(step, now));
+  const journalEntries = firstCommitBatchOf([...openEntries, ...expiryEntries, ...finishedEntries]);
   const waitingTasks = [
-    ...idleSteps,
+    ...waitingSteps,
     ...pauses.map((pause) => ({ ...pause, until: pause.until ?? pause.deadlineFrom(now) })),
   ];
-  if (stepsToBegin.length > 0 || activeAttempts.size > 0 || journalEntries.length < unopenedPauses.length) {
+  const hasStepWork =
+    stepsToBegin.length + activeAttempts.size + limitEntries.length + expiredSteps.length > 0;
+  if (hasStepWork || journalEntries.length < unopenedPauses.length) {
     const nextDeadline = earliestDeadlineOf(waitingTasks.filter(({ until = now }) => until > now), now);
     return {
       stepsToBegin,

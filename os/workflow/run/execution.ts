@@ -335,6 +335,7 @@ export class Execution {
       onFault: onFaultOf(dependencies, this.runRecord),
       failsOnlyOnDeliberateErrors: requiresDeliberateErrors(dependencies, this.runRecord),
       newKeys: this.runRecord.newKeys,
+      resumed: this.runRecord.resumed,
       onProgress: (json) => this.#onProgress(json),
     }, step);
     this.#activeAttempts.set(step.name, attempt);

@@ -72,6 +72,7 @@ export function restartedRunRecord(
     blocks: undefined,
     notices: undefined,
     newKeys: undefined,
+    resumed: undefined,
   };
 }
 

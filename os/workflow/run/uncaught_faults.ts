@@ -136,10 +136,11 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
 
 /**
  * Whether an operator must decide about another attempt, because it could take effect twice, or would exceed the
- * attempts that the method has allowed.
+ * attempts or the time that the method has allowed.
  */
 function needsOperator({ error, task }: UncaughtError): boolean {
   if (hasUnknownOutcome(error)) return true;
-  return task !== undefined && isStep(task) && task.hasExplicitAttemptLimit &&
-    task.failedAttemptCount + 1 >= task.retry.attempts;
+  if (task === undefined || !isStep(task)) return false;
+  return task.timeLimit !== undefined ||
+    (task.hasExplicitAttemptLimit && task.failedAttemptCount + 1 >= task.retry.attempts);
 }

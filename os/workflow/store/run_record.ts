@@ -7,7 +7,7 @@
 
 import type { OpenTask, RunState, RunStatus } from "../flow.ts";
 import type { RunExplanation } from "../replay/explanation.ts";
-import { decode, encode } from "../replay/journal_entries.ts";
+import { decode, encode, isStepEntry, type JournalEntry } from "../replay/journal_entries.ts";
 import type { RunIndexGroup } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
@@ -65,6 +65,14 @@ export interface ChildNotification {
   readonly time: number;
 }
 
+/** The last `resume` of a run. It gives one attempt to each step that had not ended at that time. */
+export interface Resumption {
+  /** When the run was resumed. */
+  readonly time: number;
+  /** How many entries of steps and undos the journal had. A step with a later entry has had its attempt. */
+  readonly stepEntries: number;
+}
+
 /** The run record, which holds the current state of a run. Times are in ms since the epoch. */
 export interface RunRecord extends RunExplanation {
   /** The state that callers see. */
@@ -96,6 +104,8 @@ export interface RunRecord extends RunExplanation {
    * NAME`.
    */
   readonly newKeys?: Readonly<Record<string, number>> | undefined;
+  /** The last resumption since the last restart. */
+  readonly resumed?: Resumption | undefined;
   /** How often the run has restarted. @default {0} */
   readonly restarts?: number | undefined;
   /**
@@ -262,6 +272,11 @@ export function wokenRunRecord(runRecord: RunRecord, now: number): RunRecord {
   return runRecord.owner === undefined
     ? { ...runRecord, due: Math.min(runRecord.due ?? now, now) }
     : runRecord;
+}
+
+/** Returns the field `resumed` of a run with this journal that is resumed now. */
+export function resumptionOf(journalEntries: readonly JournalEntry[], now: number): Resumption {
+  return { time: now, stepEntries: journalEntries.filter(isStepEntry).length };
 }
 
 /**
