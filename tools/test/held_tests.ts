@@ -5,6 +5,7 @@
  * @module
  */
 
+import { registerHooks } from "node:module";
 import * as real from "node:test";
 
 let held: (() => unknown)[] = [];
@@ -14,9 +15,15 @@ let isLoading = false;
 export async function holdTestsOf(url: string): Promise<void> {
   held = [];
   isLoading = true;
+  const hooks = registerHooks({
+    resolve: (specifier, context, next) =>
+      next(specifier === "node:test" ? import.meta.url : specifier, context),
+  });
   try {
     await import(url);
   } finally {
+    // With a hook, Deno reports a missing package differently than it does to users.
+    hooks.deregister();
     isLoading = false;
   }
 }

@@ -6,7 +6,6 @@
  */
 
 import { readFileSync } from "node:fs";
-import { registerHooks } from "node:module";
 import process from "node:process";
 import { after, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -21,10 +20,6 @@ else await runOnNode();
 
 /** Deno does not await the body of a suite, but calls it only at the suite's turn. So a test before it loads the file. */
 function declareOnDeno(): void {
-  const held = new URL("held_tests.ts", import.meta.url).href;
-  registerHooks({
-    resolve: (specifier, context, next) => next(specifier === "node:test" ? held : specifier, context),
-  });
   for (const { name, url, env } of files) {
     test(`${name} at its start`, async () => {
       await beginFile(env);
