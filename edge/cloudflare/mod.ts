@@ -170,7 +170,7 @@ export function cloudflare(
     if (refusal !== undefined) return refusal;
     if (isForWorkflows) {
       const { manageWorkflows } = await import("./internal/workflow_operator.ts");
-      return await manageWorkflows(request, definitions, core.visit(waitUntil, environment));
+      return await manageWorkflows(request, core.services, core.visit(waitUntil, environment));
     }
     await using broker = consumer.open(core, environment).broker;
     if (url.pathname === DELAYED_EVENTS_PATH) return await manageDelayedEvents(request, broker);

@@ -117,7 +117,7 @@ test("an operator pauses a Worker's workflow, and a page watches a run through t
   assert.doesNotMatch(worker.output(), / error | warn /);
 });
 
-test("an operator counts the failed runs of a Worker, reads their values, and retries them", async () => {
+test("an operator counts the failed runs of a Worker, reads their values, retries them, and cannot resume a broken run", async () => {
   const token = "the token of the operator";
   const main = "tests/fixtures/cloudflare/failing_orders.ts";
   await using worker = await startWorkers([{ ...TRIALS, main, variables: { MUON_OPERATOR_TOKEN: token } }]);
@@ -147,6 +147,11 @@ test("an operator counts the failed runs of a Worker, reads their values, and re
   assert.equal((await ask(`${fulfil}&action=delete&olderThan=0`, selected)).code, "invalid_argument");
   assert.deepEqual([(await deletable("30d")).count, (await deletable("0s")).count], [0, 52]);
   assert.equal((await ask(`${fulfil}&olderThan=0&limit=99`)).runs.length, 52);
+
+  const broken = "?service=orders&workflow=broken&id=1";
+  await call(worker, "POST /broken");
+  await until(async () => (await ask(broken)).state === "blocked");
+  assert.match((await ask(`${broken}&action=resume`, {})).message, /stays blocked. Deploy .*A typo/);
 });
 
 describe("the first request of a service with a workflow fails", () => {

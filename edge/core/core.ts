@@ -182,6 +182,11 @@ export class EdgeCore {
     return this.#dispatcher.answer(edgeRequest);
   }
 
+  /** The services, each with its definition and its implementation. */
+  get services(): readonly Handled[] {
+    return this.#coreOptions.services;
+  }
+
   /** Registers the services or renews their records, if a registry and the option `advertise` are set. Never rejects. */
   async register(): Promise<void> {
     await this.#systemClient?.registration?.register(this.visit(() => {}));

@@ -62,13 +62,15 @@ export interface WorkflowRun<I, R, S> {
    */
   cancel(options?: CallOptions): Promise<void>;
   /**
-   * Retries a blocked run immediately.
+   * Retries a blocked run immediately. A step that waits for its next attempt is also tried now, without using up an
+   * attempt.
    *
    * `noEffect` is for operators, and needs the same permission as `muon workflows`. It declares that the step which
    * waits for an operator has not taken effect. The step gets a new `key`, so a method with `once` runs again. With
    * `noEffect`, only the options `signal` and `timeout` apply.
    *
-   * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
+   * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator, or the service's
+   *   code cannot continue the run.
    */
   resume(options?: CallOptions & { readonly noEffect?: boolean }): Promise<void>;
   /** Returns the state of the run, and what it waits for. */

@@ -38,7 +38,7 @@ const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   start: "Starts a run under an id. A second start with the same input does nothing.",
   send: "Sends a signal to a run.",
   cancel: "Cancels a run, which then undoes its steps.",
-  resume: "Tries a blocked run again now.",
+  resume: "Tries a blocked run, or a step that waits for its next attempt, again now.",
   status: "Returns the state of a run, and what it waits for.",
   result: "Waits a while for the end of a run. Returns its state, and its output if it is done.",
   watch: "Streams the state and the progress of a run. The last item says how the run has ended.",

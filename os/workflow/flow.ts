@@ -26,7 +26,7 @@ export type Recorded<T> = Arrived<T>;
 export interface StepAttempt {
   /** An idempotency key of 64 hexadecimal digits, unique to this step of this run. It is the same in each attempt. */
   readonly key: string;
-  /** Number of the attempt, from 1. An attempt whose node died is not counted. */
+  /** Number of the attempt, from 1. An attempt whose node died is not counted, nor one that `resume` began during a back-off. */
   readonly attempt: number;
 }
 

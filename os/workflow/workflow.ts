@@ -21,7 +21,7 @@ import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/base/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/base/model/declared_errors.ts";
 import { messageOf } from "../../runtime/base/model/errors.ts";
-import { findWorkflow, type WorkflowInspector } from "../../runtime/server/workflows.ts";
+import { findWorkflow, type WorkflowCode, type WorkflowInspector } from "../../runtime/server/workflows.ts";
 import type { Scheduler } from "../../runtime/base/model/job.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import { WORKFLOW_BUCKET } from "./names.ts";
@@ -167,7 +167,7 @@ function partsOf(
       output,
       signals,
       perAccount,
-      inspect: (process, service) => process.use(scheduler).inspectorOf(service),
+      inspect: (process, service, code) => process.use(scheduler).inspectorOf(service, code),
       replay: async (journal, replayOptions) =>
         (await import("./replay/exported.ts")).replayExportedJournal(journal, { ...replayOptions, settings }),
     },
@@ -222,10 +222,12 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   }
 
   /** Returns the inspector that operators and metrics use. Its code is loaded on first use. */
-  async inspectorOf(service: string): Promise<WorkflowInspector> {
+  async inspectorOf(service: string, code?: WorkflowCode): Promise<WorkflowInspector> {
     const { clock } = this.#context.system;
     const { inspectorOf } = await importApart(() => import("./inspect/operator.ts"), clock);
-    return inspectorOf(await this.engineOf(service));
+    const engine = await this.engineOf(service);
+    engine.worker.code ??= code;
+    return inspectorOf(engine);
   }
 
   async schedule(job: HostedJob): Promise<void> {

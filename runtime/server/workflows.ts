@@ -5,11 +5,23 @@
  */
 
 import type { Context } from "../base/model/context.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 import { type JobDefinition, storedNameOf } from "../base/model/job.ts";
 import type { AnySchema } from "../base/schema/schema.ts";
+import type { RunInContext } from "../base/system/platform.ts";
 
 /** The method of a workflow, bound to its service. */
 export type WorkflowMethod = (input: unknown, flow: never) => unknown;
+
+/** The user's code of a workflow. */
+export interface WorkflowCode {
+  /** The service that has the workflow. */
+  readonly service: ServiceDefinition;
+  /** The workflow's method. */
+  readonly method: WorkflowMethod;
+  /** Runs a function in the scope of the service's option `withScope`. */
+  readonly inScope?: RunInContext | undefined;
+}
 
 /** The journal of a run as JSON. */
 export interface ExportedJournal {
@@ -72,8 +84,12 @@ export interface WorkflowDefinition {
   readonly signals: Readonly<Record<string, AnySchema>>;
   /** Whether each run belongs to an account. @default {not stated: only the services of the mesh reach the runs} */
   readonly perAccount?: boolean | undefined;
-  /** Returns the inspector for this workflow in the named service of a process. */
-  inspect(process: Pick<Context, "use">, service: string): Promise<WorkflowInspector>;
+  /**
+   * Returns the inspector for this workflow in the named service of a process.
+   *
+   * @param code Lets the inspector try a replay where no worker runs, as in a request on the edge.
+   */
+  inspect(process: Pick<Context, "use">, service: string, code?: WorkflowCode): Promise<WorkflowInspector>;
   /**
    * Replays a journal without running any step. Returns the names of the tasks that would come next, and rejects if the
    * run would be blocked.

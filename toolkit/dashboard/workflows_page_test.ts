@@ -219,6 +219,23 @@ function testPage(kv) {
     await shows("waits for its child");
   });
 
+  test("resumes a step that waits for its next attempt", async () => {
+    let attempts = 0;
+    @Service("mail")
+    class Mail {
+      @Workflow({})
+      async send(_, flow) {
+        await flow.step("post", () => assert.ok(++attempts > 1), { retryAfter: () => 3_600_000 });
+      }
+    }
+    await using mail = await serve(Mail);
+    await workflows(mail, "mail").send("1").start();
+    await open("/mail/send/1");
+    await shows("waits until");
+    await press("Resume");
+    await page.waitForSelector(".run [data-state=done]");
+  });
+
   test("resumes a run whose step has an unknown outcome, and says when its service has stopped", async () => {
     let bookings = 0;
     @Service("bank")

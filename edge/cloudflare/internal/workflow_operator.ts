@@ -6,7 +6,7 @@
 
 import { parsePlainValue } from "../../../runtime/config/values.ts";
 import type { EdgeInvocation } from "../../core/invocation.ts";
-import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
+import type { Handled } from "../../../runtime/base/model/definition.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { storedNameOf } from "../../../runtime/base/model/job.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
@@ -23,6 +23,7 @@ import {
   type SelectedRun,
 } from "../../../os/workflow/inspect/messages.ts";
 import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
+import { memberOf } from "../../../runtime/server/server.ts";
 import { workflowsIn } from "../../../runtime/server/workflows.ts";
 
 /**
@@ -37,7 +38,7 @@ const REQUEST_LIMITS = { counted: 600, searches: 4, selections: 30, changed: 50 
  */
 export async function manageWorkflows(
   request: Request,
-  services: readonly ServiceDefinition[],
+  services: readonly Handled[],
   invocation: EdgeInvocation,
 ): Promise<Response> {
   try {
@@ -64,7 +65,7 @@ function toJsonCompatible(_: string, value: unknown): unknown {
 
 async function performRequest(
   request: Request,
-  services: readonly ServiceDefinition[],
+  services: readonly Handled[],
   invocation: EdgeInvocation,
 ): Promise<unknown> {
   const { method, url } = request;
@@ -77,14 +78,15 @@ async function performRequest(
   if (method !== expectedMethod) {
     throw ownError("invalid_argument", `The action ${action} needs ${expectedMethod}`);
   }
-  const workflows = services.flatMap(({ name, jobs }) =>
-    workflowsIn(jobs).map((job) => ({
-      service: name,
+  const workflows = services.flatMap(({ definition, implementation }) =>
+    workflowsIn(definition.jobs).map((job) => ({
+      service: definition.name,
       workflow: storedNameOf(job),
-      ask: (async (operatorRequest) =>
-        await joinResponseMessages(
-          (await job.workflow.inspect(invocation.mesh, name)).respond(operatorRequest),
-        )) as SendOperatorRequest,
+      ask: (async (operatorRequest) => {
+        const code = { service: definition, method: memberOf(definition, implementation, job.member) };
+        const inspector = await job.workflow.inspect(invocation.mesh, definition.name, code);
+        return await joinResponseMessages(inspector.respond(operatorRequest));
+      }) as SendOperatorRequest,
     }))
   );
   if (search === "") {

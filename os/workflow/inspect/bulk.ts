@@ -138,9 +138,12 @@ async function changeSelectedRun(
   try {
     if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id, force);
     const call = { service: dependencies.workflow.service, remaining: () => Infinity };
-    const operation = noEffect ? "resumeWithNewKey" : action;
-    await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id }, call);
-    dependencies.log.info("an operator has changed a run", { run: id, action: operation });
+    const operation = action === "resume" ? "resumeAsOperator" : action;
+    await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id, noEffect }, call);
+    dependencies.log.info("an operator has changed a run", {
+      run: id,
+      action: noEffect ? "resumeWithNewKey" : action,
+    });
     return { ...EMPTY_BULK_OUTCOME, done: 1 };
   } catch (error) {
     if (isUnavailable(error)) throw error;

@@ -107,7 +107,7 @@ async function* respond(
       : await resolveStoredRunId(dependencies.runs, id, filter.account);
     if (action === "show") yield await detailsOf(engine, runId);
     else if (action === "export") yield* exportJournalInChunks(engine, runId);
-    else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, { id: runId, force });
+    else yield await changeRun(engine, action, { id: runId, force, noEffect });
   }
 }
 
@@ -122,29 +122,18 @@ async function changePause(
 }
 
 async function changeRun(
-  { dependencies: { runs, log, pause, workflow: { service } }, operations }: Engine,
-  action: BulkAction | "resumeWithNewKey",
-  run: Pick<OperatorRequest, "force"> & { readonly id: string },
+  { dependencies: { log, pause, workflow: { service } }, operations }: Engine,
+  action: BulkAction,
+  run: Pick<OperatorRequest, "force" | "noEffect"> & { readonly id: string },
 ): Promise<RunChangeResponse> {
-  const { id } = run;
-  if (action === "resume") {
-    // Refuse to resume a run that is not blocked. The operation would do nothing, and the operator might think that it
-    // has ended a wait.
-    const { state } = (await runs.getExisting(id)).runRecord;
-    if (state !== "blocked") {
-      throw new MuonError(
-        "failed_precondition",
-        `The run "${publicId(id)}" is not blocked: its state is ${state}`,
-        {
-          id: WORKFLOW_ERROR_ID,
-        },
-      );
-    }
-  }
+  const { id, noEffect } = run;
   // Read the pause first, so that a failed read does not hide a change that has been made.
   const pauseField = action === "delete" ? {} : pauseFieldOf(await pause.read());
-  await operations[action](run, { service, remaining: () => Infinity });
-  log.info("an operator has changed a run", { run: id, action });
+  await operations[action === "resume" ? "resumeAsOperator" : action](run, {
+    service,
+    remaining: () => Infinity,
+  });
+  log.info("an operator has changed a run", { run: id, action: noEffect ? "resumeWithNewKey" : action });
   return { id: publicId(id), ...pauseField };
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
+import type { WorkflowCode } from "../../../runtime/server/workflows.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
@@ -51,7 +51,7 @@ export interface SiblingEngine {
    * for the next poll.
    */
   readonly worker: {
-    readonly method: WorkflowMethod | undefined;
+    readonly code: WorkflowCode | undefined;
     expectDueRun(time?: number): void;
     onRunChanged(id: string): void;
   };

@@ -27,6 +27,7 @@ import { type EngineDependencies, wakeParent } from "./dependencies.ts";
 import { decode, encode, encodeValue } from "../replay/journal_entries.ts";
 import { waitForRunResult } from "./result.ts";
 import { withNewKey } from "../retry/new_key.ts";
+import { checkResumeHelps, isResumable, type RunToResume } from "../retry/resume.ts";
 import { retryRun } from "../retry/retry.ts";
 import type { WorkflowWorker } from "../run/worker.ts";
 import { RunStarter, type StartRequest } from "./start.ts";
@@ -195,31 +196,47 @@ export class WorkflowOperations {
     else if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
 
-  /** Makes a blocked run due now. */
+  /**
+   * Makes a blocked run due now, and gives each step that waits in its back-off an attempt now. It does nothing to
+   * other runs, so that a program may repeat the call.
+   */
   async resume({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#updateRunRecord(id, call, async (runRecord, now) => {
-      if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
-      return runRecord.state === "blocked" ? await this.#resumed({ id, runRecord }, now) : undefined;
+    await this.#resume(id, call, (run) => {
+      if (run.runRecord.ended !== undefined) throw tooLateError(id, run.runRecord, "cannot be resumed");
+      return isResumable(run) ? run.runRecord : undefined;
     });
   }
 
-  /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
-  async resumeWithNewKey({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#updateRunRecord(
-      id,
-      call,
-      async (runRecord, now) =>
-        await this.#resumed(
-          { id, runRecord: await withNewKey(this.#dependencies.runs, { id, runRecord }) },
-          now,
-        ),
-    );
+  /**
+   * For operators: like {@link WorkflowOperations.resume}, but refuses if that would not help. `noEffect` declares that
+   * the step which waits for an operator has not taken effect, and gives that step a new key.
+   */
+  async resumeAsOperator(
+    { id, noEffect }: RunRequest & { readonly noEffect?: boolean | undefined },
+    call: WorkflowStoreCall,
+  ): Promise<void> {
+    await this.#resume(id, call, async (run) => {
+      const runRecord = noEffect ? withNewKey(run, run.journal.journalEntries) : run.runRecord;
+      await checkResumeHelps(run, { dependencies: this.#dependencies, code: this.#worker.code });
+      return runRecord;
+    });
   }
 
-  async #resumed({ id, runRecord }: Omit<StoredRunRecord, "revision">, now: number): Promise<RunChange> {
-    const { journalEntries } = await this.#dependencies.runs.journal(id, runRecord);
-    const resumed = resumptionOf(journalEntries, now);
-    return { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined, resumed } };
+  /** @param prepare Returns the run record to resume, or `undefined` to change nothing. */
+  async #resume(
+    id: string,
+    call: WorkflowStoreCall,
+    prepare: (run: RunToResume) => RunRecord | undefined | Promise<RunRecord>,
+  ): Promise<void> {
+    const { runs, owners } = this.#dependencies;
+    const updatedRun = await this.#updateRunRecord(id, call, async (storedRecord, now) => {
+      const journal = await runs.journal(id, storedRecord);
+      const runRecord = await prepare({ id, runRecord: storedRecord, journal, now });
+      if (runRecord === undefined) return undefined;
+      const resumed = resumptionOf(journal.journalEntries, now);
+      return { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined, resumed } };
+    });
+    if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
 
   /** For operators: continues a failed run, if it has undone nothing. */

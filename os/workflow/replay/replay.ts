@@ -196,14 +196,16 @@ export class Replay {
    * Applies a journal entry of an undo. The undo is matched by its name alone, because the fix for a failed undo may
    * remove that undo, or add others.
    */
-  #applyToUndo({ kind, name, until, sentKeys }: JournalTaskEntry): undefined {
+  #applyToUndo({ kind, name, until, sentKeys, isUncounted }: JournalTaskEntry): undefined {
     this.hasUndone = true;
     const index = this.#pendingUndos.findLastIndex((undo) => undo.name === name);
     const undo = this.#pendingUndos[index];
     if (undo === undefined) return;
     if (kind === "ok") this.#pendingUndos.splice(index, 1);
     // Reset the count after the last attempt has failed, so that the undo starts again when the run is resumed.
-    undo.failedAttemptCount = kind === "retry" ? undo.failedAttemptCount + 1 : 0;
+    if (kind !== "retry") undo.failedAttemptCount = 0;
+    else if (!isUncounted) undo.failedAttemptCount++;
+    undo.lastEntry = { number: this.#stepEntryCount };
     undo.until = until;
     applySentKeys(undo, sentKeys);
   }

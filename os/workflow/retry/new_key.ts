@@ -10,7 +10,6 @@ import { reasonFieldsOf } from "../replay/explanation.ts";
 import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
-import type { RunStore } from "../store/run_store.ts";
 
 /**
  * Returns the run record with a new key for the step or undo that the run's `reason` names. Other steps keep their
@@ -19,11 +18,11 @@ import type { RunStore } from "../store/run_store.ts";
  * @throws {MuonError} `failed_precondition`, unless that step waits for an operator. A step that muon retries by itself
  *   must keep its key, because its last attempt may have taken effect since the operator checked.
  */
-export async function withNewKey(
-  runs: RunStore,
+export function withNewKey(
   { id, runRecord }: Omit<StoredRunRecord, "revision">,
-): Promise<RunRecord> {
-  const lastStepEntry = stepAwaitingOperator(runRecord, (await runs.journal(id, runRecord)).journalEntries);
+  journalEntries: readonly JournalEntry[],
+): RunRecord {
+  const lastStepEntry = stepAwaitingOperator(runRecord, journalEntries);
   if (lastStepEntry === undefined) {
     throw ownError(
       "failed_precondition",

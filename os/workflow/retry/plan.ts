@@ -152,17 +152,16 @@ async function readBatches(
 }
 
 /**
- * Whether the current code can replay the journal entries without a mismatch or a failure. Returns `false` in a request
- * on the edge, where the method is not available.
+ * Whether the current code can replay the journal entries without a mismatch or a failure.
  */
 async function wouldContinue(
-  { dependencies, worker: { method } }: RetryingEngine,
+  { dependencies, worker: { code } }: RetryingEngine,
   stored: StoredRunRecord,
   journalEntries: readonly JournalEntry[],
 ): Promise<boolean> {
-  if (method === undefined || stored.runRecord.version > dependencies.workflow.settings.version) return false;
+  if (code === undefined || stored.runRecord.version > dependencies.workflow.settings.version) return false;
   const { mismatchReason, outcome } = await trialReplay(
-    { dependencies, method },
+    { dependencies, method: code.method },
     stored,
     journalEntries,
   );

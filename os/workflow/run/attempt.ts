@@ -131,6 +131,8 @@ export class RunningAttempt implements Carrier, CallRepeater {
   readonly #timeout: number;
   /** Whether the step's time limit determines the timeout. */
   readonly #endsWithLimit: boolean;
+  /** Whether `resume` has begun the attempt during the step's back-off. Such an attempt does not count. */
+  readonly #isEarly: boolean;
   /** Whether the attempt has failed at or after the end of the step's time limit. */
   #isOutOfTime = false;
   readonly #result = Promise.withResolvers<unknown>();
@@ -141,6 +143,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
     this.#scope = scope;
     this.#step = step;
     const { clock } = scope.dependencies.system;
+    this.#isEarly = step.until !== undefined && step.until > clock.wall();
     const timeLeft = isResumedAfterLimit(step, scope.resumed)
       ? step.timeLimit!
       : Math.max(0, stepDeadlineOf(step) - clock.wall());
@@ -258,6 +261,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
         ...this.#failureEntryOf(error, () => this.#customRetryDelay(thrown, ctx.log)),
         began: beganAt,
         reason: reasonTextOf(thrown),
+        ...this.#isEarly && { isUncounted: true },
         ...this.needsOperator && { neededOperator: true },
         ...this.#hasSentKeys &&
           { sentKeys: { expires: beganAt + this.#keyLifetime, newKeyCount: this.#newKeyCount } },
@@ -279,7 +283,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
 
   /** Whether the step has used up its attempts with this attempt. */
   get #isLastAttempt(): boolean {
-    return this.#step.failedAttemptCount + 1 >= this.#step.retry.attempts;
+    return !this.#isEarly && this.#step.failedAttemptCount + 1 >= this.#step.retry.attempts;
   }
 
   async #runWork(ctx: StepContext): Promise<unknown> {
@@ -346,10 +350,13 @@ export class RunningAttempt implements Carrier, CallRepeater {
     if (!isUnexpectedFailure(error) || this.#isLastAttempt || this.#isOutOfTime) {
       return { kind: "error", type, name, time, ...errorField() };
     }
+    // An early attempt leaves the time of the next attempt as it was.
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
     // NaN.
     const delay = customRetryDelay() ??
-      retryDelay(retry, Math.min(failedAttemptCount + 1, 1_000), random.next());
+      (this.#isEarly
+        ? Math.max(0, this.#step.until! - time)
+        : retryDelay(retry, Math.min(failedAttemptCount + 1, 1_000), random.next()));
     const until = Math.min(time + Math.ceil(delay), deadline);
     return { kind: "retry", type, name, time, until, ...until === deadline && errorField() };
   }

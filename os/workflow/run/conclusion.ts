@@ -11,18 +11,34 @@ import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { validateOutput } from "../../../runtime/base/schema/declared_part.ts";
 import { asReply } from "../../../runtime/server/server.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
+import { type EngineDependencies, requiresDeliberateErrors } from "../internal/dependencies.ts";
 import { explainError } from "../replay/explanation.ts";
 import { encodeError, encodeValue, reasonTextOf } from "../replay/journal_entries.ts";
-import type { MethodOutcome, NamedWorkflow } from "../replay/replay.ts";
+import type { MethodOutcome, NamedWorkflow, Replay } from "../replay/replay.ts";
 import { taskLabelOf } from "../replay/tasks.ts";
+import type { RunRecord } from "../store/run_record.ts";
 import type { MethodConclusion } from "./decision.ts";
 import { isDeliberate } from "./uncaught_faults.ts";
 
+/** Returns what to record for the end of the method in a replay that has an `outcome`. */
+export async function concludeReplay(
+  { outcome, thrownErrors }: Replay,
+  { dependencies, runRecord, service }: {
+    readonly dependencies: EngineDependencies;
+    readonly runRecord: RunRecord;
+    readonly service: ServiceDefinition;
+  },
+): Promise<MethodConclusion> {
+  const isFault = outcome!.as === "failed" && requiresDeliberateErrors(dependencies, runRecord) &&
+    !thrownErrors.every(({ error }) => isDeliberate(error));
+  return isFault ? { as: "fault" } : await conclusionOf(outcome!, dependencies.workflow, service);
+}
+
 /**
- * Returns what to record for the end of a method. An output that cannot be recorded counts as a bug, which a deploy can
+ * Returns what to record for an outcome that is no fault. An output that cannot be recorded counts as a bug, which a deploy can
  * fix.
  */
-export async function conclusionOf(
+async function conclusionOf(
   outcome: MethodOutcome,
   { member, settings: { output, errors } }: NamedWorkflow,
   service: ServiceDefinition,

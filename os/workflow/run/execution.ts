@@ -16,7 +16,7 @@ import {
   type JournalTaskEntry,
   WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
-import { type MethodOutcome, Replay } from "../replay/replay.ts";
+import { Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
 import type { RunRecord, StoredSignal, UnreadSignal } from "../store/run_record.ts";
 import { PAUSE_FLAG_LIFETIME } from "../store/pause_flag.ts";
@@ -26,7 +26,7 @@ import type { Journal } from "../store/run_store.ts";
 import { type AttemptScope, RunningAttempt } from "./attempt.ts";
 import type { ChildTask } from "./calls.ts";
 import { type CallFault, performChildTask } from "./children.ts";
-import { conclusionOf } from "./conclusion.ts";
+import { concludeReplay } from "./conclusion.ts";
 import {
   decide,
   type Decision,
@@ -39,7 +39,7 @@ import { logRunRelease } from "./release_log.ts";
 import { createMethodTickRunner } from "./method_ticks.ts";
 import { LostRun, type RunClaim, RunOwnership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
-import { isDeliberate, planRunBlock } from "./uncaught_faults.ts";
+import { planRunBlock } from "./uncaught_faults.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
@@ -210,7 +210,7 @@ export class Execution {
   }
 
   async #runRound(): Promise<void> {
-    const { dependencies, isStopping } = this.#options;
+    const { dependencies, host, isStopping } = this.#options;
     const { workflow, pause, system: { clock } } = dependencies;
     const ownership = this.#ownership;
     const replay = this.#replay;
@@ -220,7 +220,13 @@ export class Execution {
       this.#isRunRecordStale = false;
       await ownership.refresh();
     }
-    if (replay.outcome !== undefined) this.#conclusion ??= await this.#concludeMethod(replay.outcome);
+    if (replay.outcome !== undefined) {
+      this.#conclusion ??= await concludeReplay(replay, {
+        dependencies,
+        runRecord: this.runRecord,
+        service: host.service,
+      });
+    }
     if (this.#isAbandoned) return;
     if (this.runRecord.canceled && replay.undoStartEntry === undefined) {
       const reason = new MuonError("canceled", "The run is canceled", { id: WORKFLOW_ERROR_ID });
@@ -293,13 +299,6 @@ export class Execution {
     }
     this.#unappliedEntries = [];
     this.#replayCompletion.resolve();
-  }
-
-  async #concludeMethod(outcome: MethodOutcome): Promise<MethodConclusion> {
-    const { dependencies, host } = this.#options;
-    const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.runRecord) &&
-      !this.#replay.thrownErrors.every(({ error }) => isDeliberate(error));
-    return isFault ? { as: "fault" } : await conclusionOf(outcome, dependencies.workflow, host.service);
   }
 
   async #blockForThrown(now: number): Promise<void> {

@@ -297,6 +297,6 @@ export class RunOwnership {
  * Counts journal entries toward the size limit. Failed attempts that are retried do not count, or else an outage would
  * fill the journal. The byte limit still applies to them.
  */
-function countLimitedEntries(journalEntries: readonly JournalEntry[]): number {
+export function countLimitedEntries(journalEntries: readonly JournalEntry[]): number {
   return journalEntries.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
 }

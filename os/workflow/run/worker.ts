@@ -6,7 +6,7 @@
  */
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
-import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
+import type { WorkflowCode } from "../../../runtime/server/workflows.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { bucketOf } from "../../store/kv.ts";
@@ -33,6 +33,8 @@ const EDGE_WORK_DURATION = 9 * 60_000;
 
 /** Executes the runs of one workflow on this node. */
 export class WorkflowWorker {
+  /** The code of the workflow, for trial replays. It is `undefined` until the worker starts, or an inspector brings it. */
+  code: WorkflowCode | undefined;
   /** The index that finds runs by their state and their start time. */
   readonly index: RunIndex;
   readonly #dependencies: EngineDependencies;
@@ -40,7 +42,6 @@ export class WorkflowWorker {
   readonly #dueRuns: DueRunScanner;
   readonly #wakeup = new Wakeup();
   #slots: RunSlots | undefined;
-  #method: WorkflowMethod | undefined;
   /** When the next run is known to be due, in ms since the epoch. */
   #nextDueAt = Infinity;
   /** Whether due runs may be waiting because all slots were taken. */
@@ -77,11 +78,6 @@ export class WorkflowWorker {
    */
   get slots(): RunSlots | undefined {
     return this.#slots;
-  }
-
-  /** The workflow's method. It is `undefined` before the worker starts, and in a request on the edge. */
-  get method(): WorkflowMethod | undefined {
-    return this.#method;
   }
 
   /**
@@ -189,7 +185,7 @@ export class WorkflowWorker {
       },
     });
     this.#slots = slots;
-    this.#method = job.host.method;
+    this.code = job.host;
     stopping.addEventListener("abort", wakeup.raise);
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);

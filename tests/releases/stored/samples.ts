@@ -23,7 +23,7 @@ import { SHARED_RATES } from "./limit_parts.ts";
 import { FIRST_TIME_OF_JOB, LOGOUT } from "./logout_and_job_parts.ts";
 import { MESSAGES } from "./message_parts.ts";
 import { RUN_WITH_NEW_KEY } from "./new_key_parts.ts";
-import { RUN_WITH_TIME_LIMIT } from "./time_limit_parts.ts";
+import { RUN_TRIED_EARLY, RUN_WITH_TIME_LIMIT } from "./time_limit_parts.ts";
 import {
   FOR_ONE_BROKER,
   HANDLED,
@@ -111,6 +111,7 @@ export const ALL_RUNS: readonly Part[] = [
   RUNS_OF_THE_EDITION,
   RUN_WITH_NEW_KEY,
   RUN_WITH_TIME_LIMIT,
+  RUN_TRIED_EARLY,
   RUN_INDEX,
   PAUSED_WORKFLOW,
 ];

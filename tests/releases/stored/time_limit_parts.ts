@@ -1,5 +1,5 @@
 /**
- * The runs whose steps have a time limit.
+ * The runs whose steps have a time limit, or were tried early.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { failingBroker } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { Release } from "./release.ts";
 
-const Retry = z.object({ for: z.number() });
+const Retry = z.object({ for: z.number().optional(), attempts: z.number().optional() });
 
 interface Till {
   /** Charges with these options, in a step whose back-off outlasts each fixture. */
@@ -84,5 +84,24 @@ export const RUN_WITH_TIME_LIMIT: Part = {
     await till.runs.pay("expired").resume();
     await reaches(till, { id: "expired", state: "blocked", count: 1 });
     assert.deepEqual(till.attempts, [3]);
+  },
+};
+
+/** A run whose step has one of two attempts left, after `resume` has tried it during its back-off. */
+export const RUN_TRIED_EARLY: Part = {
+  since: "next",
+  async write(muon, options) {
+    await using till = await startTill(muon, { ...options, broker: failingBroker(muon, options) });
+    await till.runs.pay("early").start({ attempts: 2 });
+    await reaches(till, { id: "early", state: "waiting", count: 1 });
+    await till.runs.pay("early").resume();
+    await reaches(till, { id: "early", state: "waiting", count: 2 });
+    return {};
+  },
+  async check(muon, options) {
+    await using till = await startTill(muon, options);
+    await till.runs.pay("early").resume();
+    await reaches(till, { id: "early", state: "waiting", count: 1 });
+    assert.deepEqual(till.attempts, [2]);
   },
 };

@@ -61,7 +61,7 @@ export default defineCommand({
   details:
     "RUN is SERVICE WORKFLOW ID. Without ID it lists runs, and without WORKFLOW it lists workflows.\n" +
     "ACTION is show (the default), retry, resume, cancel, delete, export or pause. cancel undoes the steps of a run.\n" +
-    "retry continues a failed run that has undone nothing. resume tries a blocked run now.\n" +
+    "retry continues a failed run that has undone nothing. resume tries a blocked run, or a waiting step, now.\n" +
     "delete removes a run that has ended or is blocked, and undoes nothing.\n" +
     "With a filter in the place of ID, these four count the runs that fit, ask, and change them all.\n" +
     "delete then takes only runs that have ended.\n" +

@@ -106,8 +106,9 @@ test("a workflow is paused and resumed past a dead node, is a finding, and shows
 
 test("the runs of a paused workflow say so, and each is listed only under the state that it shows", async () => {
   await using cluster = new VirtualCluster();
+  let isFixed = false;
   const Shop = shopWith(async (_, flow) => {
-    if (flow.id === "blocked") throw new Error("a bug");
+    if (flow.id === "blocked" && !isFixed) throw new Error("a bug");
     await flow.step("charge", () => sleep(cluster.clock, 5_000));
     await flow.step("ship", () => {});
   });
@@ -132,11 +133,15 @@ test("the runs of a paused workflow say so, and each is listed only under the st
     await muon("shop order begun"),
     /^begun {2}queued\npaused +the workflow is paused since 20[^]*\nstep charge .*█.* ok\nstep ship +\S+ +– +waits to begin\n/,
   );
+  const refusal = await cluster.muon("workflows resume shop order blocked");
+  assert.deepEqual([refusal.code, refusal.out], [1, ""]);
+  assert.match(refusal.err, /stays blocked. Deploy code that can continue it, or cancel the run[^]*a bug/);
+  isFixed = true;
   assert.match(await muon("resume shop order blocked"), /The workflow is paused, so no step begins/);
   assert.match(await muon("shop order blocked"), /next try +after the pause/);
   await muon("resume shop order");
   await cluster.clock.advance(10_000);
-  assert.deepEqual(await idsIn("done"), ["begun", "new"]);
+  assert.deepEqual(await idsIn("done"), ["begun", "blocked", "new"]);
   assert.doesNotMatch(await muon("shop order blocked"), /pause/);
 });
 

@@ -79,6 +79,8 @@ export function Run({ names }) {
   };
   const isPossible = {
     cancel: run !== undefined && run.ended === undefined && !run.canceled,
+    resume: run?.state === "blocked" ||
+      run?.open.some(({ type, until = 0 }) => (type === "step" || type === "undo") && until > run.now),
     noEffect: run?.takesNoEffect,
     retry: run?.state === "failed" && !run.hasUndone && !run.parent,
   };
@@ -88,7 +90,7 @@ export function Run({ names }) {
       <header>
         <h2>${names.id} ${run && stateTag(run)}</h2>
         <div class="actions">
-          ${run?.state === "blocked" &&
+          ${isPossible.resume &&
             html`<${ActionButton} class="main" action=${actionHandler("resume")}>Resume<//>`}
           ${isPossible.noEffect &&
             html`<${ActionButton} action=${() => setQuestion("noEffect")}>Resume with --no_effect…<//>`}
