@@ -85,6 +85,25 @@ describe("at the end of its time limit, a step", () => {
     assert.deepEqual([await world.until(world.run.result()), world.attempts.length], ["paid", 4]);
   });
 
+  test("throws at once if a resumed attempt has a fault", async () => {
+    await using world = await shop(down, HOURLY);
+    await world.clock.advance(DAY);
+    const entryCount = world.journalEntries().length;
+    world.work = refusedLogin;
+    await world.run.resume();
+    assert.match((await world.status(world.run)).reason, /^Only resume repeats .*permission_denied/);
+    assert.deepEqual([world.journalEntries().length - entryCount, world.logged(/run blocked/).length], [
+      1,
+      2,
+    ]);
+  });
+
+  test("is not tried again after its abort, even if the clock was set back", async () => {
+    await using world = await shop(never, { ...LIMIT, retryAfter: () => 0 }, { method: caught });
+    world.clock.jump(-1_000);
+    assert.deepEqual([await world.state(world.run, 30_000), world.attempts], ["done", [0]]);
+  });
+
   test("fails a run with onFault, and retry begins a further attempt", async () => {
     await using world = await shop(down, HOURLY, { workflow: { onFault: "fail" } });
     assert.equal(await world.state(world.run, DAY), "failed");
