@@ -220,7 +220,12 @@ export class HttpStream extends Outbound implements ClientStream {
     const streamEnd = finalEnvelope === undefined
       ? inHeaders
       : readEnd(protocol, finalEnvelope, connection.where(head));
-    if (streamEnd === undefined) throw new TypeError("the stream was cut off");
+    // The body is whole, so the server has broken the protocol. A body that breaks off is `unavailable`.
+    if (streamEnd === undefined) {
+      throw new MuonError("internal", "the server has ended its response without a status", {
+        id: "muon.http",
+      });
+    }
     const { error, trailer } = streamEnd;
     if (error !== undefined) {
       connection.failed(error);

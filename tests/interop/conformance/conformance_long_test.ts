@@ -15,10 +15,10 @@ import { spawnProgram } from "../../support/processes.ts";
 const FOLDER = join(ROOT, "tests", "interop", "conformance");
 
 const RUNS = [
-  { name: "a service with gRPC", mode: "server", config: "all", flags: [], cases: 3_800 },
-  { name: "a service without gRPC", mode: "server", config: "http1", flags: ["without-grpc"], cases: 1_388 },
-  { name: "the client of Connect and gRPC-Web", mode: "client", config: "http1", flags: [], cases: 1_788 },
-  { name: "the client of gRPC", mode: "client", config: "grpc", flags: [], cases: 1_040 },
+  { name: "a service with gRPC", mode: "server", config: "all", flags: [], cases: 3_820 },
+  { name: "a service without gRPC", mode: "server", config: "http1", flags: ["without-grpc"], cases: 1_396 },
+  { name: "the client of Connect and gRPC-Web", mode: "client", config: "http1", flags: [], cases: 1_806 },
+  { name: "the client of gRPC", mode: "client", config: "grpc", flags: [], cases: 1_052 },
 ] as const;
 
 for (const { name, mode, config, flags, cases } of RUNS) {

@@ -1,5 +1,5 @@
 /**
- * The server under test. It uses only muon's public API. The comments in the runner's `service.proto` specify it.
+ * The server under test. Its handlers use only muon's public API. The comments in the runner's `service.proto` specify it.
  *
  * @module
  */
@@ -9,9 +9,11 @@ import { type Any, anyPack } from "@bufbuild/protobuf/wkt";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, createService, MuonError, SILENT } from "../../../mod.ts";
+import grpc from "../../../interop/grpc/grpc.ts";
 import { proto, type ProtoHandlers } from "../../../interop/protobuf/mod.ts";
 import { STATUSES } from "../../../runtime/base/model/errors.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
+import http from "../../../runtime/transport/http/http.ts";
 import { ServerCompatRequestSchema, ServerCompatResponseSchema } from "./gen/server_compat_pb.ts";
 import * as pb from "./gen/service_pb.ts";
 import { headersOf, limitsOf, metadataOf, receive, send } from "./runner_io.ts";
@@ -111,13 +113,25 @@ const handlers: ProtoHandlers<typeof pb.ConformanceService.method> = {
   },
 };
 
+/**
+ * Gives the runner's limit to the transports alone. The service's own limit would also apply to its outputs, which repeat
+ * the inputs, and so are larger.
+ */
+function limitInputs(maxMessage: number): void {
+  for (const transport of [http, grpc]) {
+    const { create } = transport;
+    transport.create = (context) =>
+      create({ ...context, limits: { ...context.limits, ...limitsOf(maxMessage) } });
+  }
+}
+
 for await (const { serverCreds, clientTlsCert, messageReceiveLimit } of receive(ServerCompatRequestSchema)) {
+  limitInputs(messageReceiveLimit);
   const clientCa = clientTlsCert.length === 0 ? {} : { clientCa: text(clientTlsCert) };
   const service = createService({
     registry: "memory",
     broker: "memory",
     log: SILENT,
-    limits: limitsOf(messageReceiveLimit),
     ...(process.argv.includes("without-grpc") ? { grpc: false } : {}),
     ...(serverCreds && { tls: { cert: text(serverCreds.cert), key: text(serverCreds.key), ...clientCa } }),
   }).handle(proto(pb.ConformanceService), handlers);

@@ -154,6 +154,29 @@ test("a stream times out if the server sends its headers but no message", async 
   }
 });
 
+test("a body that ends without a status is internal, and one that breaks off is unavailable", async () => {
+  let breaksOff = false;
+  const server = createServer((message, response) => {
+    if (message.method !== "POST") return void response.writeHead(404).end();
+    response.writeHead(200, { "content-type": message.headers["content-type"] });
+    response.write(new Uint8Array(5), () => breaksOff ? response.destroy() : response.end());
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  try {
+    await using mesh = await connect(memory);
+    for (const status of ["internal", "unavailable"]) {
+      breaksOff = status === "unavailable";
+      for (const scheme of ["http", "grpc-web"]) {
+        const shop = mesh.client(ShopService, { address: `${scheme}://127.0.0.1:${server.address().port}` });
+        await assert.rejects(Array.fromAsync(shop.watch({})), { status }, scheme);
+      }
+    }
+  } finally {
+    server.close();
+    server.closeAllConnections();
+  }
+});
+
 describe("raw requests to a service without gRPC", () => {
   const cutOff = Promise.withResolvers<unknown>();
   const service = createService({ ...memory, grpc: false, limits: { maxMessage: 10_000 } }).handle(
