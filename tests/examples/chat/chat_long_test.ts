@@ -138,9 +138,13 @@ describe("examples/chat", { skip: without("chromium") }, () => {
       await page.goto(`http://127.0.0.1:${port}`);
       await (await page.waitForSelector("input")).type("Hello\n");
       await page.waitForSelector("p::-p-text(I am only)");
+      let isAborted = false;
+      page.on("requestfailed", (request) => isAborted ||= request.method() === "POST");
       await page.click("button");
+      await until(() => isAborted);
+      // Let the page show the words that arrived before the stop.
+      await page.evaluate(() => new Promise((resolve) => requestIdleCallback(() => resolve())));
       const shown = () => page.$eval("form", (form) => form.textContent);
-      await sleep(500);
       const stopped = await shown();
       await sleep(1000);
       assert.equal(await shown(), stopped);
