@@ -49,7 +49,7 @@ test("finds nothing of other files", () => {
 });
 `;
 
-/** A file that awaits while it loads, and notes its hooks and tests in the file `order` of its folder. */
+/** A file that awaits while it loads and while nothing keeps its process alive. It notes its hooks and tests in the file `order` of its folder. */
 const HOOKS = `import { appendFileSync } from "node:fs";
 import { after, before, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -59,7 +59,10 @@ await setTimeout(10);
 before(note("before"));
 beforeEach(note("each"));
 after(note("after"));
-test("one", (t) => { t.after(note("clean-up")); note("test")(); });
+test("one", (t) => {
+  t.after(note("clean-up"));
+  return setTimeout(10, undefined, { ref: false }).then(note("test"));
+});
 `;
 
 /** A test that uses so many ms of CPU time, and then sleeps. */

@@ -35,6 +35,8 @@ async function runOnNode(): Promise<void> {
   process.on("uncaughtException", noteUncaught).on("unhandledRejection", noteUncaught);
   // Node opens this stream at its first use, and then counts it as a handle.
   process.stderr.write("");
+  // Node keeps the process alive for a test that waits on an unreferenced timer, but only the first time.
+  const keepAlive = setInterval(() => {}, 60_000);
   for (const { name, url, env } of files) {
     await beginFile(env);
     await new Promise((resolve) => {
@@ -45,6 +47,7 @@ async function runOnNode(): Promise<void> {
     });
     await endFile();
   }
+  clearInterval(keepAlive);
   begin({});
 }
 
