@@ -49,7 +49,7 @@ test("finds nothing of other files", () => {
 });
 `;
 
-/** A file that awaits while it loads and while nothing keeps its process alive. It notes its hooks and tests in the file `order` of its folder. */
+/** A file that awaits while it loads, and on Node while nothing keeps its process alive. It notes its hooks and tests in the file `order` of its folder. */
 const HOOKS = `import { appendFileSync } from "node:fs";
 import { after, before, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -61,7 +61,7 @@ beforeEach(note("each"));
 after(note("after"));
 test("one", (t) => {
   t.after(note("clean-up"));
-  return setTimeout(10, undefined, { ref: false }).then(note("test"));
+  return setTimeout(10, undefined, { ref: "Bun" in globalThis || "Deno" in globalThis }).then(note("test"));
 });
 `;
 
