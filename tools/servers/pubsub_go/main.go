@@ -7,20 +7,29 @@ import (
 	"log"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"cloud.google.com/go/pubsub/v2/pstest"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// subscriber differs from pstest in two points, in which it follows Google's documentation: attempts are counted for each
-// subscription, not over all of a topic, and a pull that waits returns when a message arrives, not after half a second.
+// subscriber differs from pstest in three points, in which it follows Google's documentation: attempts are counted for
+// each subscription, not over all of a topic; a pull that waits returns when a message arrives, not after half a second;
+// and an acknowledgement may succeed after its deadline, as it always does here.
 type subscriber struct {
 	*pstest.GServer
-	mutex    sync.Mutex
-	attempts map[[2]string]int32
+	mutex sync.Mutex
+	// latest has the last counted delivery of each message, by the subscription and the id of the message.
+	latest map[[2]string]delivery
+}
+
+type delivery struct {
+	ackID   string
+	attempt int32
 }
 
 func (s *subscriber) Pull(ctx context.Context, request *pb.PullRequest) (*pb.PullResponse, error) {
@@ -42,14 +51,27 @@ func (s *subscriber) count(subscription string, response *pb.PullResponse) *pb.P
 	defer s.mutex.Unlock()
 	for i, received := range response.ReceivedMessages {
 		if received.DeliveryAttempt > 0 {
-			key := [2]string{subscription, received.AckId}
-			s.attempts[key]++
+			key := [2]string{subscription, received.Message.MessageId}
+			s.latest[key] = delivery{ackID: received.AckId, attempt: s.latest[key].attempt + 1}
 			response.ReceivedMessages[i] = &pb.ReceivedMessage{
-				AckId: received.AckId, Message: received.Message, DeliveryAttempt: s.attempts[key],
+				AckId: received.AckId, Message: received.Message, DeliveryAttempt: s.latest[key].attempt,
 			}
 		}
 	}
 	return response
+}
+
+func (s *subscriber) Acknowledge(ctx context.Context, request *pb.AcknowledgeRequest) (*emptypb.Empty, error) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	for i, ackID := range request.AckIds {
+		// pstest names a delivery MESSAGE:NUMBER, and ignores all deliveries of a message but the last.
+		messageID, _, _ := strings.Cut(ackID, ":")
+		if last, ok := s.latest[[2]string{request.Subscription, messageID}]; ok {
+			request.AckIds[i] = last.ackID
+		}
+	}
+	return s.GServer.Acknowledge(ctx, request)
 }
 
 func main() {
@@ -60,7 +82,7 @@ func main() {
 	fake := &pstest.NewServerWithAddress("127.0.0.1:0").GServer
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(10_000_000))
 	pb.RegisterPublisherServer(server, fake)
-	pb.RegisterSubscriberServer(server, &subscriber{GServer: fake, attempts: map[[2]string]int32{}})
+	pb.RegisterSubscriberServer(server, &subscriber{GServer: fake, latest: map[[2]string]delivery{}})
 	fmt.Println("ready")
 	log.Fatal(server.Serve(listener))
 }
