@@ -7,6 +7,8 @@
 
 import { registerHooks } from "node:module";
 import * as real from "node:test";
+import { promisify } from "node:util";
+import { noteUncaught } from "./uncaught.ts";
 
 let held: (() => unknown)[] = [];
 let isLoading = false;
@@ -44,16 +46,18 @@ function holding<Declare extends (...args: never[]) => unknown>(declare: Declare
   });
 }
 
+type Body = (t: real.TestContext, done?: (error?: unknown) => void) => unknown;
+
 /** Returns the body of a test with its clean-up. Deno runs `t.after` only outside of suites, and never restores mocks. */
-function withCleanUp(body: (t: real.TestContext) => unknown): (t: real.TestContext) => Promise<void> {
+function withCleanUp(body: Body): Body {
+  const run = body.length < 2 ? body : promisify(body);
   return async (t) => {
-    const hooks: (() => unknown)[] = [];
-    try {
-      await body(Object.assign(t, { after: (hook: () => unknown) => void hooks.push(hook) }));
-    } finally {
-      for (const hook of hooks) await hook();
-      real.mock.restoreAll();
-    }
+    const steps: Body[] = [run];
+    Object.assign(t, { after: (hook: Body) => void steps.push(hook) });
+    const errors: unknown[] = [];
+    for (const step of steps) await Promise.try(step, t).catch((error) => errors.push(error));
+    real.mock.restoreAll();
+    if (errors.length > 0) throw errors[0];
   };
 }
 
@@ -72,5 +76,9 @@ export const before: typeof real.before = holding(real.before);
 export const after: typeof real.after = holding(real.after);
 /** As in `node:test`. */
 export const beforeEach: typeof real.beforeEach = holding(real.beforeEach);
-/** As in `node:test`. */
-export const afterEach: typeof real.afterEach = holding(real.afterEach);
+/** As in `node:test`. Deno would ignore the hook's error. */
+export const afterEach: typeof real.afterEach = holding((hook) =>
+  real.afterEach((t) => Promise.try(hook as Body, t as real.TestContext).catch(noteUncaught))
+);
+export { describe as suite, test as default, test as it };
+export { mock } from "node:test";

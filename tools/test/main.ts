@@ -57,7 +57,12 @@ process.on("exit", () => {
     }
   }
 });
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(130));
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+  process.on(signal, () => {
+    console.log("\nInterrupted. To go on, repeat the command with --continue.");
+    process.exit(130);
+  });
+}
 
 const PATH = await createBarePath(join(shared, ".bin"));
 const hiddenEnv = { PATH, MUON_TEST_BARE: "true" };

@@ -152,7 +152,28 @@ test("passes", () => void Promise.reject(new Error("rejected at the end")));
   "strays/c_late_test.ts": `import { test } from "node:test";
 test("passes", () => void setTimeout(() => { throw new Error("thrown after the tests"); }, 200));
 `,
-  "strays/d_innocent_test.ts": costing(0, 400),
+  "strays/d_innocent_test.ts": `import test, { it, mock } from "node:test";
+test("calls back", (t, done) => void setTimeout(done, 400));
+it("has a mock", () => mock.fn()());
+`,
+  "strays/e_each_test.ts": `import { afterEach, test } from "node:test";
+afterEach(() => { throw new Error("thrown after each"); });
+test("passes", () => {});
+`,
+  "strays/f_callback_test.ts": `import { test } from "node:test";
+test("fails", (t, done) => {
+  t.after(() => { throw new Error("hides the cause"); });
+  setTimeout(() => done(new Error("passed to done")));
+});
+`,
+  "strays/g_code_test.ts": `import process from "node:process";
+import { test } from "node:test";
+test("passes", () => { process.exitCode = 3; });
+`,
+  "strays/h_hook_test.ts": `import { after, test } from "node:test";
+test("passes", () => {});
+after(() => { throw new Error("thrown by the last hook"); });
+`,
   "hooks/a_test.ts": HOOKS,
   "hooks/b_test.ts": HOOKS,
   "costs/busy_test.ts": costing(1_000, 0),
@@ -289,7 +310,11 @@ describe("the test runner", () => {
       assert.match(stdout, /^Failed on \w+: strays\/a_hook_test\.ts: .*thrown by a hook/m);
       assert.match(stdout, /^Failed on \w+: strays\/b_rejects_test\.ts: .*rejected at the end/m);
       assert.match(stdout, /^Failed on \w+: strays\/c_late_test\.ts: .*thrown after the tests/m);
-      assert.match(stdout, /^Runs: 1 passed, 3 failed, 0 missing$/m);
+      assert.match(stdout, /^Failed on \w+: strays\/e_each_test\.ts: .*thrown after each/m);
+      assert.match(stdout, /^Failed on \w+: strays\/f_callback_test\.ts: .*passed to done/m);
+      assert.match(stdout, /^Failed on \w+: strays\/g_code_test\.ts: /m);
+      assert.match(stdout, /^Failed on \w+: strays\/h_hook_test\.ts: .*thrown by the last hook/m);
+      assert.match(stdout, /^Runs: 1 passed, 7 failed, 0 missing$/m);
     });
   }
 

@@ -62,15 +62,14 @@ export async function runTogether(files: readonly string[], options: RunOptions)
     const part = partOf(xml, runtime, nameOf(index));
     const results = readReport(part, own.text);
     const isUnreported = results.failed.length === 0 && showsFailure(runtime, nameOf(index), outputOf(index));
+    const listed = listedErrorsOf(stdout.at(-1)!.text, { name: nameOf(index), file });
     const outcome = {
       ...results,
       file,
       runtime,
       failed: isUnreported ? ["it failed outside of its tests"] : results.failed,
       missing: await surroundings[index]!.missing(),
-      // Deno and Node print the errors of all files at the end.
-      output: outputOf(index) +
-        (runtime === "bun" ? "" : isUnreported ? stdout.at(-1)!.text : errorsIn(part)),
+      output: outputOf(index) + (runtime === "bun" ? "" : listed || errorsIn(part)),
       seconds: next.seconds - own.seconds,
       cpu: next.cpu - own.cpu,
     };
@@ -84,6 +83,16 @@ export async function runTogether(files: readonly string[], options: RunOptions)
 function showsFailure(runtime: Runtime, name: string, output: string): boolean {
   if (runtime === "bun") return output.includes("# Unhandled error between tests");
   return runtime === "node" && !output.includes(`✔ ${name} `);
+}
+
+/** Returns the errors of one file, from the list that Node prints at its end. Only that list has those of hooks. */
+function listedErrorsOf(
+  list: string,
+  { name, file }: { readonly name: string; readonly file: string },
+): string {
+  return list.split(/^test at /m).slice(1).filter((error) =>
+    error.includes(`✖ ${name} `) || error.includes(file)
+  ).join("");
 }
 
 /** Writes the scripts for Bun, and returns their paths. The beginning of a further script is the end of the last file. */

@@ -21,12 +21,12 @@ else await runOnNode();
 /** Deno does not await the body of a suite, but calls it only at the suite's turn. So a test before it loads the file. */
 function declareOnDeno(): void {
   for (const { name, url, env } of files) {
-    test(`${name} at its start`, async () => {
+    test(`${name}, while it loads`, async () => {
       await beginFile(env);
       await holdTestsOf(url);
     });
     describe(name, declareHeldTests);
-    test(`${name} at its end`, endFile);
+    test(`${name}, after the last one`, endFile);
   }
   test("the last file has ended", () => begin({}));
 }
@@ -58,7 +58,13 @@ async function beginFile(env: SharingFile["env"]): Promise<void> {
 
 /** Waits for the timers and sockets that a file has left, so that their errors fail this file and not the next one. */
 async function endFile(): Promise<void> {
-  while (await openHandles() > handlesBefore);
+  for (let polls = 1; await openHandles() > handlesBefore; polls++) {
+    if (polls === 200) {
+      console.log(`The tests have ended, but these are open: ${process.getActiveResourcesInfo()}`);
+    }
+  }
+  if (process.exitCode) noteUncaught(`process.exitCode is ${process.exitCode}`);
+  process.exitCode = 0;
 }
 
 /** Waits a moment, and returns the number of things that keep the process alive. */
