@@ -1,7 +1,6 @@
 /** muon does not own its process, nor its files. */
 // test: once
 // test: installs
-// test: very heavy
 // test: posix
 import assert from "node:assert/strict";
 import { after, test } from "node:test";

@@ -1,6 +1,6 @@
 /** Runs the tests of sites once more, in a copy of the project that has Hono 4. */
 // test: once
-// test: very heavy
+// test: heavy
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -1,4 +1,4 @@
-// test: very heavy
+// test: heavy
 /** The backup of a Worker whose services go on writing. */
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";

@@ -1,6 +1,5 @@
 /** The built package, as somebody who installed it has it: its content, its types, and that it runs. */
 // test: installs
-// test: very heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";

@@ -1,6 +1,6 @@
 /** The outbox on PGlite, and on real clients that resemble those which it knows. */
 // test: installs
-// test: very heavy
+// test: heavy
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
