@@ -186,7 +186,9 @@ export const CLIENTS = {
       const pool = mysql.createPool(url);
       return kysely(new MysqlDialect({ pool }), pool);
     },
-    "Prisma": (url) => prisma("mysql", new PrismaMariaDb(url), mysql.createPool(url)),
+    // A larger pool opens connections in the background, and the proxy would cut those instead of a statement. The
+    // package mariadb 3.4 then leaves a rejection unhandled.
+    "Prisma": (url) => prisma("mysql", new PrismaMariaDb(`${url}?connectionLimit=1`), mysql.createPool(url)),
     "TypeORM": (url) => typeOrm({ type: new URL(url).protocol.slice(0, -1), url }),
   },
 };
