@@ -117,8 +117,10 @@ function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean)
 
 /**
  * Returns the underlying connection of a session. The client itself cannot identify the connection, because
- * `mysql2/promise` creates a new wrapper for each caller.
+ * `mysql2/promise` creates a new wrapper for each caller. With `postgres` and `Bun.SQL`, whose clients are functions, the
+ * session stands for its connection: no later transaction gets its client, but its nested transactions may.
  */
-function connectionOf({ client }: DrizzleSession): object {
-  return client.connection ?? client;
+function connectionOf(session: DrizzleSession): object {
+  const { client } = session;
+  return typeof client === "function" ? session : client.connection ?? client;
 }

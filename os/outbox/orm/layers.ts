@@ -161,7 +161,11 @@ export function underlyingClientOf(candidate: unknown): unknown {
   if (hasMethods(candidate, "selectDistinct")) {
     const client = propertyAt(candidate, "session", "client");
     const isSynchronous = hasMethods(client, "prepare", "exec");
-    if (isDrizzleOnConnections(candidate)) checkDrizzle(candidate as object, { isSynchronous });
+    // Track Drizzle on `postgres` too. Before 4.1.1, that package accepts statements from a nested transaction that was
+    // rolled back.
+    if (isDrizzleOnConnections(candidate) || hasMethods(client, "unsafe")) {
+      checkDrizzle(candidate as object, { isSynchronous });
+    }
     return client ?? candidate;
   }
   if (!hasMethods(candidate, "createQueryRunner")) return candidate;

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { layerOfTransaction, underlyingClientOf } from "./layers.ts";
+import { layerOfTransaction, underlyingClientOf, untrackedOrmOf } from "./layers.ts";
 
 const unused = () => assert.fail("no statement may run");
 
@@ -59,3 +59,36 @@ test("a Drizzle transaction has ended, also if a tracer has put the original met
     assert.throws(() => underlyingClientOf(ended), { status: "aborted" });
   }
 });
+
+for (const client of ["its own", "the outer"]) {
+  test(`a nested transaction of Drizzle with ${client} client of postgres ends at its rollback`, async () => {
+    const newClient = () => Object.assign(() => {}, { unsafe: unused });
+    class Session {
+      constructor(readonly client) {}
+      transaction(work) {
+        return work(new Handle(new Session(newClient())));
+      }
+    }
+    class Handle {
+      constructor(readonly session) {}
+      selectDistinct() {}
+      transaction(work) {
+        return work(new Handle(new Session(client === "its own" ? newClient() : this.session.client)));
+      }
+    }
+    const database = new Handle(new Session(newClient()));
+    // The outbox may have been given only the client below Drizzle.
+    assert.equal(untrackedOrmOf(database), undefined);
+    underlyingClientOf(database);
+    await database.session.transaction(async (outer) => {
+      let ended;
+      const failing = outer.transaction((nested) => {
+        underlyingClientOf(ended = nested);
+        return Promise.reject(new Error("no money"));
+      });
+      await assert.rejects(failing, /no money/);
+      assert.throws(() => underlyingClientOf(ended), { status: "aborted" });
+      assert.equal(underlyingClientOf(outer), outer.session.client);
+    });
+  });
+}
