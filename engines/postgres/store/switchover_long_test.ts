@@ -34,8 +34,11 @@ for (const pooled of [false, true]) {
     const b = await start(standbyOf(a));
     const hosts = pooled ? [await start(poolerOf(a)), await start(poolerOf(b))] : [a, b];
     const url = `postgres://postgres@${hosts.map(({ address }) => address)}/postgres`;
-    const [writer, reader] = [stack.use(await openStore(url)).kv, stack.use(await openStore(url)).kv];
-    const [publisher, subscriber] = [stack.use(await open(url)), stack.use(await open(`${url}?max=2`))];
+    // Neither server can wait for a standby, because each is a primary without one after the promotion.
+    const store = async () => stack.use(await openStore(url, { MUON_ACCEPT_DATA_LOSS: "postgres-store" })).kv;
+    const broker = async (address) => stack.use(await open(address, { acceptDataLoss: true }));
+    const [writer, reader] = [await store(), await store()];
+    const [publisher, subscriber] = [await broker(url), await broker(`${url}?max=2`)];
     const events = [];
     await subscriber.subscribe("moved", ({ message }) => void events.push(message.id), { queue: "shop" });
     await writer.commit(put("w/first"));
