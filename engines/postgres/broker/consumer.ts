@@ -135,6 +135,8 @@ export async function joinQueue(
   let shouldYield = false;
   let hasWaitedForResults = false;
   let isPooled = false;
+  let isRetiring = false;
+  const pendingRenewals = new Set<Promise<unknown>>();
   /** Set while the subscription drains: events after this position are not taken. */
   let drainEndPosition: string | undefined;
 
@@ -338,21 +340,26 @@ export async function joinQueue(
       const heldPositions = held.flatMap((event): string | [] =>
         event.membership === currentMembership ? event.number : []
       );
-      const [row] = await runPrepared<{ found: boolean }>(
+      const renewal = runPrepared<{ found: boolean }>(
         "SELECT muon_broker_renew($1, $2, $3, $4::text::bigint[], $5) AS found",
         [
           currentMembership.queue,
           currentMembership.id,
           held.length === 0 ? idleLeaseDuration : lease,
           `{${heldPositions}}`,
-          drainEndPosition === undefined,
+          !isRetiring,
         ],
       );
+      pendingRenewals.add(renewal);
+      const [row] = await renewal.finally(() => pendingRenewals.delete(renewal));
       if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : CONSUMER_TTL) / 3;
       else changeNotifier.wake();
     },
 
     async retire() {
+      isRetiring = true;
+      // Wait for the earlier renewals, because one on another connection could register the consumer again.
+      await Promise.allSettled(pendingRenewals);
       drainEndPosition =
         (await runPrepared<{ last: string }>(STOP_CONSUMING_SQL, [membership.queue, membership.id, topic]))[
           0

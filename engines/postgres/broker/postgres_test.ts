@@ -1,6 +1,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import postgres from "postgres";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
@@ -210,5 +211,31 @@ describe("postgres broker", { skip }, () => {
     await until(async () => (await sql(url, "TABLE muon_broker_work")).length === 0);
     assert.deepEqual((await broker.queues()).map(({ queue }) => queue), ["lost"]);
     assert.match(lines.join(), /the server has lost a queue/);
+  });
+
+  test("a renewal that is under way when a drain begins does not count the subscriber again", async () => {
+    await using broker = await open(url);
+    const [begun, mayFinish] = [Promise.withResolvers(), Promise.withResolvers()];
+    const subscription = await broker.subscribe("t", () => (begun.resolve(), mayFinish.promise));
+    await broker.publish("t", messageOf("1"));
+    await begun.promise;
+    await using other = session(url);
+    await other.run("BEGIN; SELECT FROM muon_broker_queue FOR NO KEY UPDATE");
+    const renewals = "SELECT FROM pg_stat_activity WHERE query ~ 'muon_broker_renew[(]'";
+    await until(async () => (await sql(url, `${renewals} AND wait_event_type = 'Lock'`)).length);
+    const drained = subscription.drain();
+    // Give the drain time to overtake the renewal.
+    await sleep(500);
+    await other.run("COMMIT");
+    try {
+      await until(async () => !(await sql(url, `${renewals} AND state = 'active'`)).length);
+      // The limit is less than the time for which a renewal counts a subscriber.
+      await until(async () => (await broker.publish("t", messageOf("late"))).accepted === 0, {
+        limit: 10_000,
+      });
+    } finally {
+      mayFinish.resolve();
+      await drained;
+    }
   });
 });
