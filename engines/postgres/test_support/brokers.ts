@@ -64,10 +64,12 @@ export async function postgresHarness(
 ): Promise<BrokerHarness> {
   await clear();
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
+  // These brokers create the tables within the limit for connecting, which is too short for a busy machine.
+  const patientUrl = `${url}${url.includes("?") ? "&" : "?"}connect_timeout=${realLimit(60)}`;
   const [here, there, other] = await Promise.all([
-    open(url, { retry, namespace, maxMessage: 50_000 }),
-    open(url, { retry, namespace, lease }),
-    open(url, { retry, namespace, lease }),
+    open(patientUrl, { retry, namespace, maxMessage: 50_000 }),
+    open(patientUrl, { retry, namespace, lease }),
+    open(patientUrl, { retry, namespace, lease }),
   ]);
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
