@@ -31,7 +31,8 @@ const logFilesByPath = new Map<string, LogFile>();
 export function logFileWriter(path: string, report: (line: string) => void): (line: string) => void {
   const absolutePath = resolve(path);
   process.getBuiltinModule("node:fs").closeSync(openForAppend(absolutePath));
-  const file = logFilesByPath.getOrInsertComputed(absolutePath, () => new LogFile(absolutePath, report));
+  const file = logFilesByPath.get(absolutePath) ?? new LogFile(absolutePath, report);
+  logFilesByPath.set(absolutePath, file);
   return (line) => file.write(line);
 }
 

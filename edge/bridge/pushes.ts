@@ -208,12 +208,10 @@ class Pusher implements EdgePusher {
         const name = `${service} ${subscriptionName(subscription)}`;
         announcedNames.add(name);
         if (!staysSubscribed) continue;
-        const desired = desiredSubscriptions.getOrInsert(name, {
-          service,
-          announced: subscription,
-          sites: [],
-        });
-        desired.sites.push(site);
+        if (!desiredSubscriptions.has(name)) {
+          desiredSubscriptions.set(name, { service, announced: subscription, sites: [] });
+        }
+        desiredSubscriptions.get(name)!.sites.push(site);
       }
     }
     for (const site of new Set(missingAnnouncements.map(siteOf))) void site.wake();

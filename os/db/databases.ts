@@ -12,6 +12,7 @@ import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
 import { parseStoreUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
+import { getOrCreate } from "../../runtime/base/util/maps.ts";
 
 const asDbPlugin = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
@@ -62,7 +63,7 @@ export class Databases implements AsyncDisposable {
     const isNamedOnlyForTables = (this.#urls.has(table) || this.#urls.has("")) &&
       this.#kvStores.mustNameStoreFor(table);
     if (url === kvUrl && !/^muon(:|$)/.test(url) && !isNamedOnlyForTables) return this.#kvStores.of(table);
-    return this.#dbStores.getOrInsertComputed(url, () => this.#kvStores.create(url, DB_STORE_KIND));
+    return getOrCreate(this.#dbStores, url, () => this.#kvStores.create(url, DB_STORE_KIND));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

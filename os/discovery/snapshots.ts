@@ -73,7 +73,8 @@ export class Snapshots {
   #cachedRecords(name: string | undefined): Promise<VersionedRecords> {
     const { clock } = this.#system;
     if (this.#cache.size >= MAX_CACHED_NAMES) this.#cache.clear();
-    const entry = this.#cache.getOrInsert(name, {});
+    const entry = this.#cache.get(name) ?? {};
+    this.#cache.set(name, entry);
     if (entry.read !== undefined && clock.now() < entry.read.expires) return entry.read.result;
     const result: Promise<VersionedRecords> = this.#readRecords(name).then((records) => {
       const json = JSON.stringify(records);

@@ -11,6 +11,7 @@
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { sharedBy } from "../../runtime/base/util/shared.ts";
 import { bucketOf, byUtf8, type Kv, type KvOptions, type KvStep } from "../store/kv.ts";
+import { getOrCreate } from "../../runtime/base/util/maps.ts";
 
 /** The running loops of each bucket. They are held weakly, because a program may drop an iterator without closing it. */
 type LoopsByBucket = Map<string, Set<WeakRef<OpenLoop>>>;
@@ -69,7 +70,7 @@ export class OpenLoops {
    */
   open(prefix: string, { isSorted = false }: { readonly isSorted?: boolean } = {}): OpenLoop {
     return new OpenLoop(
-      this.#loopsByBucket.getOrInsertComputed(bucketOf(prefix), () => new Set()),
+      getOrCreate(this.#loopsByBucket, bucketOf(prefix), () => new Set()),
       prefix,
       isSorted,
     );

@@ -47,6 +47,7 @@ import { KeyMutexes } from "./key_mutexes.ts";
 import { OpenLoops } from "./open_loops.ts";
 import { isMissingFile, parseStoreUrls } from "./urls.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
+import { getOrCreate } from "../../runtime/base/util/maps.ts";
 
 /** Matches the URLs of the stores that bill each call from an isolate. */
 const BILLED_STORE_URLS = /^cloudflare(:|$)/;
@@ -432,10 +433,10 @@ export class Stores implements AsyncDisposable {
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
     if (!this.mustNameStoreFor(bucket)) {
-      return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
+      return getOrCreate(this.#stores, url, () => this.create(url, KV_STORE_KIND));
     }
     // Keep this store apart, because another bucket may name the same file.
-    return this.#stores.getOrInsertComputed("", () => {
+    return getOrCreate(this.#stores, "", () => {
       const refusal = unnamedStoreError(processOf(this.#context).exposure!);
       return this.#runInOwnContext(() => new Store(this.#context, url, { refusal }));
     });
@@ -451,7 +452,8 @@ export class Stores implements AsyncDisposable {
     const isShared = url === this.urlOf("") ||
       this.#urls.entries().some(([name, other]) => name !== bucket && other === url);
     if (isShared && !/^redis\b/.test(url)) return this.of(bucket);
-    return this.#stores.getOrInsertComputed(
+    return getOrCreate(
+      this.#stores,
       `cache ${url}`,
       () => this.create(url, { ...KV_STORE_KIND, isCache: true }),
     );
@@ -461,7 +463,8 @@ export class Stores implements AsyncDisposable {
   toRead(bucket: string): Store {
     if (!processOf(this.#context).isOffline || this.mustNameStoreFor(bucket)) return this.of(bucket);
     const url = this.urlOf(bucket);
-    return this.#stores.getOrInsertComputed(
+    return getOrCreate(
+      this.#stores,
       `read ${url}`,
       () => new Store(this.#context, url, { isOnlyRead: true }),
     );

@@ -308,7 +308,7 @@ function openDatabaseOutbox(
 function clientTrialOf(database: Resource<unknown>, { isolate }: ResourceContext): ClientTrial {
   if (isolate === undefined) return new ClientTrial();
   const clientTrials = sharedBy(isolate.memory, "outbox trials", () => new WeakMap<object, ClientTrial>());
-  return clientTrials.getOrInsertComputed(database, () => new ClientTrial());
+  return clientTrials.get(database) ?? clientTrials.set(database, new ClientTrial()).get(database)!;
 }
 
 function trackOrm(orm: unknown): void {

@@ -249,6 +249,10 @@ export class BacklogCounter {
   }
 
   #countsOf(broker: string): LaneCounts {
-    return this.#countsByBroker.getOrInsert(broker, { broker, waiting: 0, scheduled: 0 });
+    let laneCounts = this.#countsByBroker.get(broker);
+    if (laneCounts === undefined) {
+      this.#countsByBroker.set(broker, laneCounts = { broker, waiting: 0, scheduled: 0 });
+    }
+    return laneCounts;
   }
 }

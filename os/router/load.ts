@@ -132,7 +132,8 @@ async function reportLoads(
     const services = Map.groupBy(samples, ({ service }) => service);
     for (const service of metersByService.keys()) if (!services.has(service)) metersByService.delete(service);
     await Promise.all(Array.from(services, async ([service, samples]) => {
-      const load = metersByService.getOrInsertComputed(service, () => new LoadMeter()).add(samples);
+      if (!metersByService.has(service)) metersByService.set(service, new LoadMeter());
+      const load = metersByService.get(service)!.add(samples);
       if (load !== undefined && !signal.aborted) await loads.write(service, load, { ttl: LOAD_TTL });
     }));
   };

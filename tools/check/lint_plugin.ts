@@ -6,6 +6,7 @@
  * - `muon/packages`: which packages a file may import ({@link strays});
  * - `muon/private`: `#name`, never TypeScript's `private`;
  * - `muon/realms`: no `instanceof` for promises and errors;
+ * - `muon/builtins`: what a service loads uses no built-in that Deno Deploy lacks;
  * - `muon/texts`: no decision by the `detail` of a `MuonError`;
  * - `muon/sources`: an error that could pass for a user's decision says that it is muon's;
  * - `muon/skips`: a test is skipped only under a condition;
@@ -81,6 +82,7 @@ const plugin = {
     packages: { create: packages },
     private: { create: privates },
     realms: { create: realms },
+    builtins: { create: builtins },
     texts: { create: texts },
     sources: { create: sources },
     skips: { create: skips },
@@ -242,6 +244,20 @@ function realms(ctx: RuleContext): Visitor {
         node,
         message: `instanceof ${right.name} is false for one of another realm or library: use ${instead}`,
       });
+    },
+  };
+}
+
+/** What Deno 2.5 lacks, which is the version on Deno Deploy. */
+const NEWER_BUILTINS = /\.getOrInsert(Computed)?$|^Iterator\.concat$|^Math\.sumPrecise$|^Temporal\./;
+
+function builtins(ctx: RuleContext): Visitor {
+  const file = pathOf(ctx);
+  if (/^(bench|examples|tests|toolkit|tools)\/|_test\.ts$/.test(file)) return {};
+  return {
+    MemberExpression(node) {
+      const name = `${(node.object as Syntax).name ?? ""}.${(node.property as Syntax).name}`;
+      if (NEWER_BUILTINS.test(name)) ctx.report({ node, message: `Deno Deploy lacks ${name}` });
     },
   };
 }

@@ -330,6 +330,15 @@ if (!(given instanceof Error)) console.log(given instanceof TypeError, given ins
 class Other {}
 console.log(given instanceof Other);
 `,
+  "engines/redis/newest.ts": `
+const all = new Map([[1, 2]]);
+all.getOrInsert(1, 2); //! builtins
+console.log({ all }.all.getOrInsertComputed(1, () => 2)); //! builtins
+console.log(Math.sumPrecise([1]), all.get(1)); //! builtins
+`,
+  "toolkit/newest.ts": `
+new Map().getOrInsert(1, 2);
+`,
   "adapters/web/realms.ts": `
 console.log((null as unknown) instanceof Promise); //! realms
 `,

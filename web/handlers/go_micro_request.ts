@@ -55,6 +55,10 @@ export function bodyText({ bytes, contentType }: RequestBody): string {
 /** Groups names and values into Go Micro's format. */
 export function goMicroPairsOf(entries: Iterable<readonly [string, string]>): GoMicroPairs {
   const pairsByKey = new Map<string, { key: string; values: string[] }>();
-  for (const [key, value] of entries) pairsByKey.getOrInsert(key, { key, values: [] }).values.push(value);
+  for (const [key, value] of entries) {
+    const pair = pairsByKey.get(key) ?? { key, values: [] };
+    pair.values.push(value);
+    pairsByKey.set(key, pair);
+  }
   return Object.fromEntries(pairsByKey);
 }

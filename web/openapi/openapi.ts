@@ -207,7 +207,8 @@ class Paths {
     path: string,
   ): { readonly operations: Record<string, Schema>; readonly inPath: ReadonlyMap<string, string> } {
     const key = path.replaceAll(PATH_PARAMETER_PATTERN, ":");
-    const firstPath = this.#firstPathByKey.getOrInsert(key, path);
+    if (!this.#firstPathByKey.has(key)) this.#firstPathByKey.set(key, path);
+    const firstPath = this.#firstPathByKey.get(key)!;
     const parameterMatches = [...firstPath.matchAll(PATH_PARAMETER_PATTERN)];
     return {
       operations: this.all[firstPath.replaceAll(PATH_PARAMETER_PATTERN, "{$1}")] ??= {},

@@ -82,7 +82,8 @@ function newBranch<T>(): Branch<T> {
 }
 
 function branchAt<T>(branches: Map<string, Branch<T>>, key: string): Branch<T> {
-  return branches.getOrInsertComputed(key, () => newBranch());
+  if (!branches.has(key)) branches.set(key, newBranch());
+  return branches.get(key)!;
 }
 
 /** Finds the route for the rest of a path. Adds the values of its parameters to `values`, the last one first. */

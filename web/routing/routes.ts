@@ -79,7 +79,8 @@ export class Routes {
       for (const method of exposedEndpointsOf(record, exposure)) {
         // The records of a service are sorted by version, and the latest one wins.
         const key = keyOf(record.name, method.name);
-        this.#byName.set(key, createExposedMethod(record, method, versions.getOrInsert(key, [])));
+        if (!versions.has(key)) versions.set(key, []);
+        this.#byName.set(key, createExposedMethod(record, method, versions.get(key)));
       }
     }
     const methods = this.methods = [...this.#byName.values()];

@@ -66,8 +66,9 @@ export class ChangeReports {
     ]]);
     const changesOf: ChangesOf = ({ prefix, since }) => {
       if (!CACHED_PREFIXES.some((cachedPrefix) => prefix.startsWith(cachedPrefix))) return undefined;
-      const keys = keysSince.getOrInsertComputed(since, () => this.#keysChangedSince(since));
-      return keys?.filter((key) => key.startsWith(prefix)).map((key) => this.#table.changeOf(key, now));
+      if (!keysSince.has(since)) keysSince.set(since, this.#keysChangedSince(since));
+      return keysSince.get(since)?.filter((key) => key.startsWith(prefix))
+        .map((key) => this.#table.changeOf(key, now));
     };
     const changes = queries.map((query): readonly KvChange[] =>
       changesOf(query) ?? [{ type: "sync", entries: this.#entriesOf(query.prefix, revision, changesOf) }]

@@ -75,7 +75,7 @@ export class MysqlPool implements Disposable {
     // between two requests on a serverless platform.
     this.#closeUnusedConnections();
     const waiter = Promise.withResolvers<Connection>();
-    this.#waitersByWorkload.getOrInsert(workload, new Set()).add(waiter);
+    this.#waitersByWorkload.set(workload, (this.#waitersByWorkload.get(workload) ?? new Set()).add(waiter));
     this.#serveWaiters();
     return waiter.promise;
   }

@@ -54,8 +54,9 @@ export class PostgresPolls {
 
   /** Returns the instance that all sessions of a process share if their table names refer to the same tables. */
   static shared(clock: Clock, login: string): PostgresPolls {
-    const pollsByLogin = SHARED_POLLS.getOrInsert(clock, new Map());
-    return pollsByLogin.getOrInsertComputed(login, () => new PostgresPolls(clock));
+    const pollsByLogin = SHARED_POLLS.get(clock) ?? new Map<string, PostgresPolls>();
+    if (!pollsByLogin.has(login)) SHARED_POLLS.set(clock, pollsByLogin.set(login, new PostgresPolls(clock)));
+    return pollsByLogin.get(login)!;
   }
 
   /**

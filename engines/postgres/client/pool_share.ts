@@ -101,7 +101,8 @@ export class PoolShare implements Borrower {
 }
 
 function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
-  const identitiesByPool = POOLS_BY_CLOCK.getOrInsert(login.clock, new Map());
+  const identitiesByPool = POOLS_BY_CLOCK.get(login.clock) ?? new Map<PostgresPool, string>();
+  POOLS_BY_CLOCK.set(login.clock, identitiesByPool);
   // Serialize functions too, because two settings are functions: the password, and the option that turns off the check
   // of the server's name.
   const settingsIdentity = JSON.stringify(

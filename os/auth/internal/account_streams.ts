@@ -16,7 +16,8 @@ export class AccountStreams {
 
   /** Adds a stream of the account with this id. Returns the function that removes the stream. */
   add(id: string, check: CheckStream): () => void {
-    const checks = this.#checksByAccount.getOrInsert(id, new Set()).add(check);
+    const checks = this.#checksByAccount.get(id) ?? new Set();
+    this.#checksByAccount.set(id, checks.add(check));
     return () => {
       if (checks.delete(check) && checks.size === 0) this.#checksByAccount.delete(id);
     };

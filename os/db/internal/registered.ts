@@ -162,7 +162,7 @@ class RegisteredDb implements Db {
   }
 
   index(table: string, field: string): Promise<void> {
-    this.#indexedFields.getOrInsert(table, new Set()).add(field);
+    this.#indexedFields.set(table, (this.#indexedFields.get(table) ?? new Set<string>()).add(field));
     return this.#withDb((db, { indexes }) => {
       const pendingIndex = addIndex(db, { table, field });
       indexes.set(`${table}/${field}`, pendingIndex);

@@ -103,6 +103,7 @@ export class LimiterRepair {
   }
 
   #runsOfLimiter(gate: string): LimiterRuns {
-    return this.#runsByLimiter.getOrInsert(gate, { running: 0, queue: [] });
+    if (!this.#runsByLimiter.has(gate)) this.#runsByLimiter.set(gate, { running: 0, queue: [] });
+    return this.#runsByLimiter.get(gate)!;
   }
 }

@@ -28,7 +28,8 @@ export class RunEndNotifier {
 
   /** Calls `listener` if this node ends the run. Dispose the result to stop listening. */
   listen(id: string, listener: (end: RunEnd) => void): Disposable {
-    const listeners = this.#listenersByRunId.getOrInsert(id, new Set()).add(listener);
+    const listeners = this.#listenersByRunId.get(id) ?? new Set();
+    this.#listenersByRunId.set(id, listeners.add(listener));
     return {
       [Symbol.dispose]: (): void => {
         listeners.delete(listener);

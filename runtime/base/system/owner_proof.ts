@@ -36,6 +36,7 @@ export function createOwnerProver(
       cacheClearedAt = system.clock.wall();
       proofsBySubject.clear();
     }
-    return proofsBySubject.getOrInsertComputed(subject, () => prove(subject));
+    if (!proofsBySubject.has(subject)) proofsBySubject.set(subject, prove(subject));
+    return proofsBySubject.get(subject)!;
   };
 }

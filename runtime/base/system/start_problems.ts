@@ -7,6 +7,7 @@
 import { messageOf, MuonError } from "../model/errors.ts";
 import { isForLackOfPermission } from "./deno_permissions.ts";
 import { StartError } from "./start_error.ts";
+import { getOrCreate } from "../util/maps.ts";
 
 /** Thrown if a start has more than one problem. Its message lists them. */
 export class SeveralProblems extends StartError {
@@ -48,7 +49,9 @@ export class StartProblems {
 
   /** Adds the problems that an error stands for, except those that are known. */
   add(error: unknown): void {
-    for (const problem of problemsOf(error)) this.#errorsByText.getOrInsert(problemText(problem), problem);
+    for (const problem of problemsOf(error)) {
+      getOrCreate(this.#errorsByText, problemText(problem), () => problem);
+    }
   }
 
   /** Runs a check, and returns its result. If it throws, adds the error, and returns `undefined`. */

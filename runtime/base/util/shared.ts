@@ -20,5 +20,8 @@ const valuesByClock: WeakMap<object, Map<string, unknown>> =
  * ```
  */
 export function sharedBy<T>(clock: object, name: string, create: () => T): T {
-  return valuesByClock.getOrInsert(clock, new Map()).getOrInsertComputed(name, () => create()) as T;
+  let valuesByName = valuesByClock.get(clock);
+  if (valuesByName === undefined) valuesByClock.set(clock, valuesByName = new Map());
+  if (!valuesByName.has(name)) valuesByName.set(name, create());
+  return valuesByName.get(name) as T;
 }

@@ -31,6 +31,7 @@ import type { Process } from "../process.ts";
 import { deadlineAfterLoads, until } from "../../base/system/phases.ts";
 import { RunningChecks } from "./running_checks.ts";
 import { outsideOfTime } from "../../base/system/clock.ts";
+import { getOrCreate } from "../../base/util/maps.ts";
 
 /** How long a start waits for a resource before the service starts without it, in ms. */
 const READY_TIMEOUT = 5_000;
@@ -296,7 +297,7 @@ export class Resources {
       if (chain !== undefined) throw circleError([...chain, dependency].map(({ name }) => name));
       waits?.add(dependency);
       const instance = this.use(requested);
-      this.#dependenciesByResource.getOrInsert(resource, new Set()).add(dependency);
+      getOrCreate(this.#dependenciesByResource, resource, () => new Set()).add(dependency);
       return instance;
     };
     return { ...this.#context, use };

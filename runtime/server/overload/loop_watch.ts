@@ -92,9 +92,10 @@ export class LoopWatch<Method> {
     const gap = now - Math.max(this.#dueAt, this.#accountedUntil);
     this.#accountedUntil = now;
     if (gap <= 0 || this.#timer === undefined) return;
-    const gaps = this.#gapsByMethod.getOrInsert(method, { sum: 0, longest: 0 });
+    const gaps = this.#gapsByMethod.get(method) ?? { sum: 0, longest: 0 };
     gaps.sum += gap;
     gaps.longest = Math.max(gaps.longest, gap);
+    this.#gapsByMethod.set(method, gaps);
   }
 
   /** Stops sampling. */

@@ -91,7 +91,8 @@ const latestAddCalls = new WeakMap<JetStream, Map<string, Promise<unknown>>>();
  * the second call finds the consumer of the first. Otherwise, NATS 2.9 would change that consumer's subject.
  */
 export function addConsumers(jetstream: JetStream, options: ConsumersOptions): Promise<QueueConsumers> {
-  const callsByQueue = latestAddCalls.getOrInsert(jetstream, new Map());
+  const callsByQueue = latestAddCalls.get(jetstream) ?? new Map<string, Promise<unknown>>();
+  latestAddCalls.set(jetstream, callsByQueue);
   const key = `${options.stream} ${options.name}`;
   const pendingAddition = Promise.resolve(callsByQueue.get(key)).then(() =>
     addMissingConsumers(jetstream, options)

@@ -7,6 +7,7 @@
 import { qualifiedMember } from "../internal/names.ts";
 import { LACKS, lacks, withLacking } from "./node_endpoints.ts";
 import { type EndpointRecord, type Node, sameRecord, type ServiceRecord } from "./record.ts";
+import { getOrCreate } from "../../util/maps.ts";
 
 /** Nodes of one version of a service that were added, changed or removed. */
 export interface RecordChange {
@@ -53,7 +54,7 @@ function mergeNodes(parts: readonly ServiceRecord[]): ServiceRecord {
   if (lists.size === 1) return { ...first, nodes: parts.map(({ nodes }) => nodes[0]!) };
   const all = new Map<string, EndpointRecord>();
   for (const list of lists) {
-    for (const endpoint of list) all.getOrInsert(identityOf(endpoint), endpoint);
+    for (const endpoint of list) getOrCreate(all, identityOf(endpoint), () => endpoint);
   }
   const completeLists = new Set([...lists].filter((list) => new Set(list.map(identityOf)).size === all.size));
   const isComplete = (list: readonly EndpointRecord[]): boolean => completeLists.has(list);

@@ -100,7 +100,8 @@ export class SchemaComparison {
   #compareSchemas(sent: unknown, accepted: unknown): readonly SchemaDifference[] {
     const from = this.#resolveSchema(sent, this.#senderRoot);
     const to = this.#resolveSchema(accepted, this.#receiverRoot);
-    const resultsForSender = this.#differencesBySchemaPair.getOrInsert(from, new Map());
+    let resultsForSender = this.#differencesBySchemaPair.get(from);
+    if (resultsForSender === undefined) this.#differencesBySchemaPair.set(from, resultsForSender = new Map());
     let differences = resultsForSender.get(to);
     if (differences !== undefined) return differences;
     resultsForSender.set(to, NO_DIFFERENCES);
@@ -289,7 +290,7 @@ export class SchemaComparison {
     const literalsByType = new Map<string, Map<string, unknown>>();
     for (const literal of members.flatMap((member) => literalsOf(member) ?? [])) {
       const type = typeOfValue(literal);
-      literalsByType.getOrInsert(type, new Map()).set(JSON.stringify(literal), literal);
+      literalsByType.set(type, (literalsByType.get(type) ?? new Map()).set(JSON.stringify(literal), literal));
     }
     return [
       ...members.filter((member) => literalsOf(member) === undefined),
