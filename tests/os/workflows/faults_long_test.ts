@@ -12,6 +12,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, SILENT, system } from "../../../mod.ts";
+import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { RUNTIMES } from "../../../tools/runtimes.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -24,7 +25,7 @@ const FAULTS = Math.max(12, RUNS / 100);
 const machine = await system();
 
 for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
-  const options = { skip: store !== "sqlite" && without(store), timeout: 300_000 + 300 * RUNS };
+  const options = { skip: store !== "sqlite" && without(store), timeout: realLimit(300_000 + 300 * RUNS) };
   test(`${store}: no run ends wrongly or gets stuck`, options, async () => {
     const folder = mkdtempSync(join(tmpdir(), "muon-workflows-"));
     using _removal = { [Symbol.dispose]: () => rmSync(folder, { recursive: true, force: true }) };
@@ -68,18 +69,29 @@ for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
     let caused = 0;
     const ends = [];
     const ledgers = [];
+    const cures = { retries: 0, resumes: 0 };
     const perFault = RUNS / (FAULTS + 1);
     const caller = async () => {
       while (next < RUNS) {
         const n = next++;
         // The runs keep pace with the faults, so that each fault hits some.
         while (n > (caused + 2) * perFault) await sleep(20);
-        if (n % 10 === 1) ledgers.push(keepLedger(mesh, machine, (n - 1) / 10));
+        if (n % 10 === 1) {
+          ledgers.push(keepLedger(mesh, machine, (n - 1) / 10, cures));
+          // It is awaited below. As a stray error, its failure would hide the first one, and fail the next test.
+          ledgers.at(-1).catch(() => {});
+        }
         await drive(mesh, machine, n);
         ends.push(await endOf(mesh, machine, n));
       }
     };
     const saboteur = async () => {
+      // On a busy machine, the faults could otherwise replace the first release before a ledger has reached its bug.
+      await until(() => (cures.retries > 0 && cures.resumes > 0) || caused === FAULTS, {
+        what: "the bug to fail one run and block another",
+        state: () => JSON.stringify(cures),
+        limit: 240_000,
+      });
       for (; caused < FAULTS; caused++) {
         while (ends.length < (caused + 0.5) * perFault && next < RUNS) await sleep(20);
         await sleep(400 * Math.random());
@@ -95,10 +107,7 @@ for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
     const lines = readFileSync(env.NOTES, "utf8").trimEnd().split("\n").map((line) => JSON.parse(line));
     const { effects, notes } = Object.groupBy(lines, (line) => "entry" in line ? "effects" : "notes");
     for (const ledger of kept) checkLedger(ledger, effects.filter(({ id }) => id === ledger.id));
-    assert.ok(
-      kept.some(({ retries }) => retries > 0) && kept.some(({ resumes }) => resumes > 0),
-      "The bug has hit no run",
-    );
+    assert.ok(cures.retries > 0 && cures.resumes > 0, "The bug has hit no run");
     const byRun = Map.groupBy(notes, ({ id }) => id);
     const repeats = ends.reduce((sum, end) => sum + checkRun(end, byRun.get(end.id)), 0);
     console.log(

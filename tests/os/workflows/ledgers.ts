@@ -44,6 +44,7 @@ export function ledgersWith(
       signals,
       lease,
       limit: { runs: 50 },
+      onFault: "fail",
     })
     async ledger(before: number[], flow: Flow<typeof signals>) {
       const booked = [...before];
@@ -80,11 +81,19 @@ export function ledgersWith(
 
 const isCanceled = (n: number) => n % 4 === 3;
 
-/** Starts a ledger, sends each entry twice, and ends or cancels it. As an operator, it retries the ledger if that has failed. */
-export async function keepLedger(mesh: Mesh, { clock, random }: Machine, n: number) {
+/**
+ * Starts a ledger, sends each entry twice, and ends or cancels it. As an operator, it retries the ledger if that has failed.
+ *
+ * @param counts Counts what the operator does, as it happens.
+ */
+export async function keepLedger(
+  mesh: Mesh,
+  { clock, random }: Machine,
+  n: number,
+  counts = { retries: 0, resumes: 0 },
+) {
   const { ledger, charge } = workflows<Ledgers>(mesh, "ledgers");
   const run = ledger(`${n}`);
-  const counts = { retries: 0, resumes: 0 };
   const unlessEnded = (error: MuonError) => assert.equal(error.status, "failed_precondition", error);
   const until = async (isReached: (status: RunStatus) => boolean | Promise<boolean>) => {
     for (let tries = 0;; tries++) {
@@ -123,7 +132,12 @@ export async function keepLedger(mesh: Mesh, { clock, random }: Machine, n: numb
     await insisting(clock, () => run.cancel());
   }
   const { id, state } = await until(({ state }) => state === "done" || state === "canceled");
-  return { id, state, ...counts, output: state === "done" ? await run.result() : undefined };
+  return {
+    id,
+    state,
+    ...counts,
+    output: state === "done" ? await insisting(clock, () => run.result()) : undefined,
+  };
 }
 
 /** Checks that each entry was booked once and in order, and that only what has failed or was canceled is refunded. */

@@ -67,13 +67,15 @@ function expectedState(n: number) {
   return n % 7 === 0 ? "canceled" : n % 5 === 0 ? "failed" : "done";
 }
 
-/** Repeats a call until a node has responded. */
+/** Repeats a call until a node has taken it and responded. */
 export async function insisting<T>(clock: Clock, call: () => Promise<T>) {
   for (let tries = 1;; tries++) {
     try {
       return await call();
     } catch (error) {
-      if (tries === 500 || !["unavailable", "deadline_exceeded"].includes(MuonError.from(error).status)) {
+      const { id, status } = MuonError.from(error);
+      const isOverloaded = id === "muon.server" && status === "resource_exhausted";
+      if (tries === 500 || !(isOverloaded || ["unavailable", "deadline_exceeded"].includes(status))) {
         throw error;
       }
       await sleep(clock, 250);
@@ -97,7 +99,7 @@ export async function endOf(mesh: Mesh, { clock }: Machine, n: number): Promise<
   const run = workflows<Orders>(mesh, "orders").fulfil(`${n}`);
   for (let seconds = 0;; seconds++) {
     const status = await insisting(clock, () => run.status());
-    if (status.state === "done") return { ...status, output: await run.result() };
+    if (status.state === "done") return { ...status, output: await insisting(clock, () => run.result()) };
     if (status.ended !== undefined) return status;
     assert.ok(seconds < 300 && status.state !== "blocked", `The run is stuck: ${JSON.stringify(status)}`);
     await sleep(clock, 1_000);
