@@ -38,6 +38,7 @@ async function trade(project, { command, variables }) {
   const env = {
     ...variables(hosts),
     MUON_BROKER: "sqlite",
+    MUON_KV: "sqlite:",
     MUON_SERVER_ADDRESS: "0.0.0.0:0",
     MUON_INSECURE: "true",
     XDG_STATE_HOME: join(project.parent, "state"),
