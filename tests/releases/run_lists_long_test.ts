@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { createService, definitionOf, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { joinResponseMessages } from "../../os/workflow/inspect/messages.ts";
-import { decodeRunRecord, encodeRunRecord } from "../../os/workflow/store/run_record.ts";
+import { decodeRunRecord, encodeRunRecord, isQueued } from "../../os/workflow/store/run_record.ts";
 import { idOfKey } from "../../os/workflow/store/keys.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { inMemory } from "../../testing/in_memory.ts";
@@ -60,7 +60,9 @@ async function currentNode(kv) {
         if ((after = page.next) === undefined) break;
       }
       const same = [...await heads()].filter(([id, { revision }]) => before.get(id)?.revision === revision);
-      const expected = same.filter(([, head]) => head.state === (state ?? head.state)).sort(([, a], [, b]) =>
+      // A run that a signal or a cancellation has made due is listed as queued, until a node takes it.
+      const fits = (head) => state === undefined || head.state === state && !isQueued(head, Date.now());
+      const expected = same.filter(([, head]) => fits(head)).sort(([, a], [, b]) =>
         latest ? b.started - a.started : 0
       ).map(([id]) => id);
       const stable = new Set(same.map(([id]) => id));
