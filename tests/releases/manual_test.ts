@@ -12,9 +12,6 @@ import { lastRelease } from "../support/releases.ts";
 import { manualIn, testSnippets } from "../support/suites/manual.ts";
 import { UPGRADE_EDITS } from "./upgrade_steps.ts";
 
-/** The examples that have packages or compiler options of their own. */
-const SEPARATE_PROJECTS = /^(?:billing|chat|conduit|legacy)\//;
-
 const { commit, folder, skip } = lastRelease();
 const scratch = join(ROOT, "tests", `.scratch-release-${process.pid}`);
 
@@ -25,8 +22,10 @@ if (!skip) {
     writeFileSync(join(folder, file), text.replaceAll(from, to));
   }
   const manual = await manualIn(folder);
-  const examples = (await pathsIn(join(folder, "examples")))
-    .filter((path) => !SEPARATE_PROJECTS.test(path) && !path.startsWith("deno.json"));
+  const paths = await pathsIn(join(folder, "examples"));
+  // An example with a tsconfig.json has packages or compiler options of its own.
+  const isSeparate = (path) => paths.includes(`${path.split("/")[0]}/tsconfig.json`);
+  const examples = paths.filter((path) => !isSeparate(path) && !path.startsWith("deno.json"));
 
   describe(`the manual of ${commit}`, () => {
     before(() => {
