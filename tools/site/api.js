@@ -34,6 +34,7 @@ const app = await Application.bootstrapWithPlugins({
   preservedTypeAnnotationTags: ["@default", "@throws"],
   useFirstParagraphOfCommentAsSummary: true,
   sortEntryPoints: false,
+  alwaysCreateEntryPointModule: true,
   groupOrder: ["Functions", "Variables", "Classes", "Constructors", "Properties", "*", "Modules"],
   navigation: { includeGroups: true, includeFolders: false },
   // The rest is for the Markdown plugin.

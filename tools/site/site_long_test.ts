@@ -263,7 +263,7 @@ describe("the site", { skip: without("chromium") }, () => {
   });
 
   test("shows each cell of a table on a phone's screen, with the name of its column", async () => {
-    for (const path of ["", "docs/guides/workflows.html", "docs/project/performance.html", SAMPLES[3]]) {
+    for (const path of ["", "docs/guides/errors.html", "docs/project/performance.html", SAMPLES[3]]) {
       await using tab = await open(path, PHONE);
       const cells = await tab.page.$$eval(".vp-doc td:not(:empty)", (all) =>
         all.map((cell) => ({
