@@ -95,7 +95,7 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
   await Promise.all(callers.map((caller) => caller.ready(/Hello John/)));
   const times: number[] = [];
   for (let version = 1; version <= RELOADS; version++) {
-    await writeFile(file, source.replace("`Hello ", `\`v${version} `));
+    await writeFile(file, source.replace("${this.greeting}", `v${version}`));
     const saved = performance.now();
     await Promise.all(callers.map((caller) => caller.ready(new RegExp(`v${version} John`))))
       .catch((error) => assert.fail(`${error}\n${dev.stdout}\n${dev.stderr}`));

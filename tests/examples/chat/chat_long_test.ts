@@ -142,8 +142,10 @@ describe("examples/chat", { skip: without("chromium") }, () => {
       page.on("requestfailed", (request) => isAborted ||= request.method() === "POST");
       await page.click("button");
       await until(() => isAborted);
-      // Let the page show the words that arrived before the stop.
-      await page.evaluate(() => new Promise((resolve) => requestIdleCallback(() => resolve())));
+      // Let the page show the words that arrived before the stop. A page that draws nothing may get no idle period.
+      await page.evaluate(() =>
+        new Promise((resolve) => requestIdleCallback(() => resolve(), { timeout: 2_000 }))
+      );
       const shown = () => page.$eval("form", (form) => form.textContent);
       const stopped = await shown();
       await sleep(1000);
