@@ -133,7 +133,6 @@ export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/
 export {
   pauseWorkflow,
   resumeWorkflow,
-  type RunOptions,
   type WorkflowMethods,
   type WorkflowRun,
   type Workflows,
@@ -147,6 +146,7 @@ export type {
   OpenTask,
   Recorded,
   Restart,
+  RunOptions,
   RunState,
   RunStatus,
   RunUpdate,

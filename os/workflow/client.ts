@@ -23,10 +23,11 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./internal/contract.ts";
 import { operationMemberName } from "./endpoints.ts";
-import type { OutputOf, RunState, RunStatus, RunUpdate } from "./flow.ts";
+import type { Flow, OutputOf, RemoteWorkflow, RunOptions, RunState, RunStatus, RunUpdate } from "./flow.ts";
 import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
+import { remoteWorkflowsOf } from "./remote/target.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
 type WithOptions<T> = undefined extends T ? [value?: T, options?: CallOptions]
@@ -100,7 +101,7 @@ export interface WorkflowRun<I, R, S> {
    * handled does not run again. The run waits for its `limit` again. If it is canceled during that wait, it ends only
    * when the limit admits it.
    *
-   * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
+   * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, is a child, or has failed together with a child in another service.
    */
   retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
 }
@@ -112,17 +113,6 @@ type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
 type RunOf<F> = F extends (input: infer I, flow: never) => infer R
   ? WorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
   : never;
-
-/** Options for getting the handle to a run from a function of {@link Workflows}. */
-export interface RunOptions {
-  /**
-   * In a workflow with `perAccount`, the account that the run belongs to. A caller with a token needs the scope
-   * `muon:runs` to name another account.
-   *
-   * @default {the caller's account}
-   */
-  readonly account?: string;
-}
 
 /**
  * Also accepts the index that `ids.map(flows.order)` passes, which is ignored. The intersection lets a fake read either
@@ -139,6 +129,13 @@ export type Workflows<T> = {
     id: string,
     options?: RunOptionsOrIndex,
   ) => RunOf<T[K]>;
+};
+
+/** What {@link workflows} returns in a workflow's method: the workflows that `flow.call` can start as children. */
+type RemoteWorkflows<T> = {
+  readonly [K in keyof Workflows<T> & keyof T]: T[K] extends (input: infer I, flow: never) => infer R
+    ? RemoteWorkflow<Sendable<I>, OutputOf<R>>
+    : never;
 };
 
 /** The method that each operation adds for a workflow whose method has the type `F`. */
@@ -210,6 +207,32 @@ const RESULT_POLLING = { timeout: 60_000, pause: 250 } as const;
 const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => system.clock };
 
 /**
+ * In a workflow's method: returns the workflows of a contract, for `flow.call`.
+ *
+ * @example
+ * ```ts
+ * const label = await flow.call("ship", workflows(flow, Shipments).ship, parcel);
+ * ```
+ */
+export function workflows<T>(
+  flow: Pick<Flow, "step">,
+  contract: ServiceContract & { readonly workflows: object; readonly "~workflows"?: T },
+  options?: ClientOptions,
+): RemoteWorkflows<T>;
+/**
+ * In a workflow's method: returns the workflows of a service, for `flow.call`.
+ *
+ * @example
+ * ```ts
+ * const label = await flow.call("ship", workflows<Shipments>(flow, "shipments").ship, parcel);
+ * ```
+ */
+export function workflows<T>(
+  flow: Pick<Flow, "step">,
+  service: string | ServiceContract<T>,
+  options?: ClientOptions,
+): RemoteWorkflows<T>;
+/**
  * Returns the workflows of a contract.
  *
  * @param caller A handler's context, a mesh or a service.
@@ -242,12 +265,13 @@ export function workflows<T>(
   options?: ClientOptions,
 ): Workflows<T>;
 export function workflows<T>(
-  caller: Caller,
+  caller: Caller | Pick<Flow, "step">,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
-): Workflows<T> {
+): object {
   const definition = service as ServiceDefinition | undefined;
   const target = definition?.isContract ? workflowEndpointsOf(definition) : service;
+  if ("step" in caller) return remoteWorkflowsOf(target as string | ServiceDefinition, options);
   const endpoints = caller.client<unknown>(target, options) as unknown as Endpoints;
   const runOf = (
     workflow: string,
@@ -393,7 +417,10 @@ function withCause(
  * Adds the metadata that makes a call act for an account. The account is also sent as the caller's name, because a
  * workflow without a guard identifies the caller by that name.
  */
-function withAccount(account: string | undefined, options: CallOptions | undefined): CallOptions | undefined {
+export function withAccount(
+  account: string | undefined,
+  options: CallOptions | undefined,
+): CallOptions | undefined {
   if (account === undefined) return options;
   const metadata = Metadata.from(options?.metadata).with({
     [CALLER_ACCOUNT_HEADER]: account,

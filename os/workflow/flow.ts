@@ -67,12 +67,31 @@ export interface StepOptions<T> {
   readonly timeout?: number;
 }
 
+/** Options for naming a run of a service that the caller reaches through `workflows`. */
+export interface RunOptions {
+  /**
+   * In a workflow with `perAccount`, the account that the run belongs to. A caller with a token needs the scope
+   * `muon:runs` to name another account.
+   *
+   * @default {the caller's account}
+   */
+  readonly account?: string;
+}
+
 /** Options of {@link Flow.call}. */
 export interface ChildOptions<T> {
   /** Id of the child. @default {the id of this run, the name of the call, and some hexadecimal digits} */
   readonly id?: string;
   /** Reverses the child if this run fails or is canceled. `output` is `undefined` unless the child is done. */
   readonly undo?: (ctx: Context, output: Recorded<T> | undefined, attempt: StepAttempt) => unknown;
+}
+
+/** A workflow of another service with the input `I` and the output `O`, as `workflows(flow, …)` names it for {@link Flow.call}. */
+export interface RemoteWorkflow<I, O> {
+  /** For muon only. */
+  readonly "~remote": object;
+  /** For the compiler only. Never has a value. */
+  readonly "~types"?: (input: I) => O;
 }
 
 /** The input may be left out if its type allows `undefined`. */
@@ -154,6 +173,18 @@ export interface Flow<S extends Signals = Record<never, never>> {
     ...rest: CallArguments<Sendable<NoInfer<I>>, ChildOptions<NoInfer<OutputOf<R>>>>
   ): Promise<Recorded<OutputOf<R>>>;
   /**
+   * Starts a child run in another service, and returns its output. The child starts once, and is canceled if this run
+   * fails or is canceled. An outage of that service delays or blocks this run, and never undoes it.
+   *
+   * @param workflow Such as `workflows<Shipments>(flow, "shipments").ship`.
+   * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
+   */
+  call<I, O>(
+    name: string,
+    workflow: RemoteWorkflow<I, O>,
+    ...rest: CallArguments<NoInfer<I>, ChildOptions<NoInfer<O>> & RunOptions>
+  ): Promise<Recorded<O>>;
+  /**
    * Starts a child run of the workflow whose method has the given name, and returns its output. The type of the output
    * is not checked.
    */
@@ -214,6 +245,8 @@ export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
 /** The run that {@link Flow.call} has started. */
 export interface ChildRun {
+  /** The name of its service. @default {the service of the other run} */
+  readonly service?: string | undefined;
   /** The stored name of its workflow. */
   readonly workflow: string;
   /** The id of the child run. */
@@ -250,7 +283,7 @@ export interface RunStatus {
   readonly restarts?: number;
   /** When the run ended, in ms since the epoch. */
   readonly ended?: number;
-  /** Why the run is blocked, has failed, or waits for a limit. This is left out if the workflow exposes `status`. */
+  /** Why the run is blocked, has failed, or waits for a limit or a service. This is left out if the workflow exposes `status`. */
   readonly reason?: string;
   /** What a step has last passed to `reportProgress`. */
   readonly progress?: unknown;

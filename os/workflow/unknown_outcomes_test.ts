@@ -302,8 +302,8 @@ test("so is a run that has replaced such a run, and an old run with a failed chi
   await world.run.start();
   assert.equal(await world.state(world.run, HOUR), "done");
   await assert.rejects(world.first.remove("1"), { detail: /has replaced a run that has undone a step/ });
-  await assert.rejects(world.ask({ action: "cancel", id: "1", force: true }), {
-    detail: "Only delete takes force",
+  await assert.rejects(world.ask({ action: "resume", id: "1", force: true }), {
+    detail: "Only cancel and delete take force",
   });
 
   const pack = { method: () => Promise.reject(new MuonError("not_found", "Gone")) };

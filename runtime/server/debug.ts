@@ -14,7 +14,7 @@ import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "
 import type { RecentTotals } from "../base/model/recent_counts.ts";
 import type { ResourceReport } from "../base/model/resource.ts";
 import { type Mistakes, mistakesOf } from "../base/model/call_stats.ts";
-import { findWorkflow, REREAD } from "./workflows.ts";
+import { CHILD_ENDED, findWorkflow, REREAD } from "./workflows.ts";
 import { type RunsOnDemand, storedNameOf } from "../base/model/job.ts";
 import type { Share } from "../base/model/senders.ts";
 import type { SiteReport } from "../service/site_stats.ts";
@@ -333,7 +333,9 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     },
     Workflows: async (input, context) => {
       const { workflow: wanted, ...request } = Object(input);
-      if (request.action !== REREAD) await recordsFor(context, { service, info });
+      if (request.action !== REREAD && request.action !== CHILD_ENDED) {
+        await recordsFor(context, { service, info });
+      }
       const { name, jobs } = service.definition;
       const workflow = findWorkflow(jobs, wanted)?.workflow;
       if (workflow === undefined) throw ownError("not_found", `${name} has no such workflow`);

@@ -72,6 +72,12 @@ export interface WorkflowInspector {
  */
 export const REREAD = "reread";
 
+/**
+ * The action of `Debug.Workflows` with which a child in another service wakes its parent. It needs no proof either,
+ * because the parent then asks the child's service for the result.
+ */
+export const CHILD_ENDED = "childEnded";
+
 /** What the job of a workflow has beyond other jobs. */
 export interface WorkflowDefinition {
   /** The version that new runs get. */

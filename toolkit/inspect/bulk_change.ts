@@ -30,7 +30,7 @@ export interface BulkChangeOptions {
   readonly criteria: RunCriteria;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. Sent in each request. */
   readonly noEffect?: true | undefined;
-  /** With `delete`: also deletes the runs that have undone a step. */
+  /** As {@link OperatorRequest.force}. */
   readonly force?: true | undefined;
   readonly signal: AbortSignal;
 }
@@ -74,6 +74,7 @@ export class BulkChange {
         ...this.criteria,
         action: "select",
         for: this.action,
+        ...this.action === "cancel" && { force: this.#force },
         after: afterCursor,
       });
       runs.push(...page.runs);

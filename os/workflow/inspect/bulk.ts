@@ -10,10 +10,10 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import type { Engine } from "../internal/engine.ts";
 import { WorkflowOperations } from "../internal/operations.ts";
-import type { EngineDependencies } from "../internal/dependencies.ts";
+import { type EngineDependencies, isResultAwaited } from "../internal/dependencies.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { deleteRun } from "../store/deletion.ts";
-import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
+import { releasedRunRecord, type RunRecord, type StoredRunRecord } from "../store/run_record.ts";
 import type { RunIndexGroup } from "../store/keys.ts";
 import { isResultAwaitedByParent } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
@@ -41,10 +41,10 @@ const MAX_SELECTED_RUNS = 1_000;
 const CHANGE_CONCURRENCY = 16;
 
 /** For each action, whether it can apply to a run in its current state. The action itself may still refuse the run. */
-const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: RunRecord) => boolean>> = {
+const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: RunRecord, force?: boolean) => boolean>> = {
   retry: ({ state }) => state === "failed",
   resume: ({ state }) => state === "blocked",
-  cancel: ({ ended, canceled }) => ended === undefined && !canceled,
+  cancel: ({ ended, canceled, isForced }, force) => ended === undefined && !(force ? isForced : canceled),
   delete: ({ ended }) => ended !== undefined,
 };
 
@@ -63,12 +63,12 @@ const INDEX_GROUPS_BY_ACTION: Readonly<Record<BulkAction, readonly RunIndexGroup
 export async function selectRuns(
   engine: Engine,
   action: BulkAction,
-  { after, limit = MAX_SELECTED_RUNS, ...criteria }: RunFilter,
+  { after, limit = MAX_SELECTED_RUNS, force, ...criteria }: RunFilter & Pick<OperatorRequest, "force">,
 ): Promise<RunSelection> {
   const { runs, system: { clock } } = engine.dependencies;
   const now = clock.wall();
   const isSelectable = (storedRun: StoredRunRecord): boolean =>
-    IS_APPLICABLE[action](storedRun.runRecord) && matchesCriteria(storedRun, criteria, now);
+    IS_APPLICABLE[action](storedRun.runRecord, force) && matchesCriteria(storedRun, criteria, now);
   const search = {
     prefix: criteria.prefix,
     after,
@@ -132,14 +132,14 @@ async function changeSelectedRun(
     dependencies.runs,
     id,
     (storedRun) =>
-      changeMarkOf(storedRun.runRecord) === mark && IS_APPLICABLE[action](storedRun.runRecord) &&
+      changeMarkOf(storedRun.runRecord) === mark && IS_APPLICABLE[action](storedRun.runRecord, force) &&
       matchesCriteria(storedRun, criteria, dependencies.system.clock.wall()),
   );
   try {
     if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id, force);
     const call = { service: dependencies.workflow.service, remaining: () => Infinity };
     const operation = action === "resume" ? "resumeAsOperator" : action;
-    await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id, noEffect }, call);
+    await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id, noEffect, force }, call);
     dependencies.log.info("an operator has changed a run", {
       run: id,
       action: noEffect ? "resumeWithNewKey" : action,
@@ -158,16 +158,17 @@ async function changeSelectedRun(
  * result yet.
  */
 async function deleteSelectedRun(
-  { runs, log, system: { clock } }: EngineDependencies,
+  dependencies: EngineDependencies,
   id: string,
   force: boolean | undefined,
 ): Promise<BulkOutcome> {
+  const { runs, log, system: { clock } } = dependencies;
   const storedRun = await runs.getExisting(id);
-  if (await isResultAwaitedByParent(runs, storedRun.runRecord)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
+  if (await isResultAwaited(dependencies, storedRun.runRecord)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
   if (!force) await checkMayBeDeleted(runs, storedRun, clock.wall());
   // Mark the run as due now, so that another node finishes the deletion if this node dies.
   const markedRun = await runs.replace(storedRun, {
-    ...storedRun.runRecord,
+    ...releasedRunRecord(storedRun.runRecord),
     deleting: true,
     due: Math.floor(clock.wall()),
   });

@@ -130,5 +130,6 @@ function singleRunGroupOf(storedRun: StoredRunRecord, recentFrom: number): Failu
     isFault: isFault(cause),
     ...storedRun.runRecord.hasUndone && { hasUndone: true },
     ...storedRun.runRecord.parent && { parent: storedRun.runRecord.parent.workflow },
+    ...storedRun.runRecord.remoteParent && { hasRemoteParent: true },
   };
 }

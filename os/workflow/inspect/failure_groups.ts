@@ -91,10 +91,11 @@ function topGroupsOf(groups: readonly FailureGroup[]): FailureGroup[] {
 }
 
 function sumGroups(groups: readonly FailureGroup[]): FailureGroup {
-  return groups.reduce((sum, { count, recent, latest, isFault, parent, hasUndone }) => ({
+  return groups.reduce((sum, { count, recent, latest, isFault, parent, hasUndone, hasRemoteParent }) => ({
     ...sum,
     ...sum.parent !== parent && { parent: undefined },
     ...sum.hasUndone && !hasUndone && { hasUndone: undefined },
+    ...sum.hasRemoteParent && !hasRemoteParent && { hasRemoteParent: undefined },
     count: sum.count + count,
     recent: sum.recent + recent,
     latest: Math.max(sum.latest, latest),

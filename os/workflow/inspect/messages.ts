@@ -15,6 +15,8 @@ export const RUN_CHANGING_ACTIONS: readonly string[] = ["cancel", "resume", "ret
 export const PAUSE_ACTIONS = ["pause", "unpause"] as const;
 /** The actions that can change many runs with one request. */
 export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
+/** The actions that take `force`. */
+export const FORCED_ACTIONS: readonly string[] = ["cancel", "delete"];
 /** The maximum number of runs that one request changes. */
 export const MAX_CHANGED_RUNS = 100;
 /** Counting stops at this number of runs, so that a count stays cheap however many runs exist. */
@@ -102,7 +104,10 @@ export interface OperatorRequest<A extends OperatorAction = OperatorAction> exte
   readonly exact?: boolean | undefined;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. The step gets a new key. */
   readonly noEffect?: boolean | undefined;
-  /** With `delete`: also deletes a run that has undone a step. */
+  /**
+   * With `delete`: also deletes a run that has undone a step. With `cancel`: the run gives up the children in other
+   * services that it cannot reach.
+   */
   readonly force?: boolean | undefined;
   /** With `select`: the action for which the runs are chosen. */
   readonly for?: BulkAction | undefined;
@@ -170,6 +175,8 @@ export interface FailureGroup {
   readonly latest: number;
   /** If all these runs are children, the workflow of their parents. Only a parent can be retried. */
   readonly parent?: string | undefined;
+  /** Whether all these runs are children of runs in other services, so that they cannot be retried. @default {false} */
+  readonly hasRemoteParent?: true | undefined;
   /** Whether all these runs have undone a step, so that they cannot be retried. @default {false} */
   readonly hasUndone?: true | undefined;
   /** Whether the error is a bug or an outage, rather than a deliberate error such as `not_found`. */

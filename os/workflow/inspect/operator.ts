@@ -7,7 +7,12 @@
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { traceIdOf, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
-import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../runtime/server/workflows.ts";
+import {
+  CHILD_ENDED,
+  type ExportedJournal,
+  REREAD,
+  type WorkflowInspector,
+} from "../../../runtime/server/workflows.ts";
 import { readStarterAccount } from "../internal/accounts.ts";
 import type { Engine } from "../internal/engine.ts";
 import { exportJournal } from "../replay/exported.ts";
@@ -15,7 +20,7 @@ import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.
 import { stepAwaitingOperator } from "../retry/new_key.ts";
 import { MAX_LISTED_OPEN_TASKS } from "../run/run_records.ts";
 import type { PauseState } from "../store/pause_flag.ts";
-import { isQueued, statusOf } from "../store/run_record.ts";
+import { isQueued, owesNotice, type RunRecord, statusOf } from "../store/run_record.ts";
 import { isAccountScopedId, publicId } from "../store/run_id.ts";
 import { accountFieldsOf, resolveStoredRunId } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
@@ -24,12 +29,13 @@ import { backlogOf, listRetryingRuns, listRuns, workflowSummaryOf } from "./list
 import {
   BULK_ACTIONS,
   type BulkAction,
+  FORCED_ACTIONS,
   type OperatorRequest,
   type RunChangeResponse,
   type RunDetails,
 } from "./messages.ts";
 import { findOrphanedWorkflows } from "./orphans.ts";
-import { invalidRequestError, parseOperatorRequest } from "./request.ts";
+import { invalidRequestError, parseChildNotice, parseOperatorRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
 
 /** The maximum number of tasks on a run's timeline, in addition to the tasks that are open. */
@@ -72,10 +78,16 @@ async function* respond(
   if (Object(request).action === REREAD) {
     return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
   }
+  if (Object(request).action === CHILD_ENDED) {
+    const call = { service: dependencies.workflow.service, remaining: () => Infinity };
+    return yield await engine.operations.takeNotice(parseChildNotice(request), call);
+  }
   const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], ...filter } =
     parseOperatorRequest(request);
   if (noEffect && action !== "resume") throw invalidRequestError("Only resume takes noEffect");
-  if (force && action !== "delete") throw invalidRequestError("Only delete takes force");
+  if (force && !FORCED_ACTIONS.includes(selectedFor ?? action)) {
+    throw invalidRequestError("Only cancel and delete take force");
+  }
   if (filter.latest && action !== "list") throw invalidRequestError("Only list takes latest");
   if (runs !== undefined) {
     const bulkAction = BULK_ACTIONS.find((name) => name === action);
@@ -99,7 +111,7 @@ async function* respond(
     if (selectedFor === undefined) {
       throw invalidRequestError(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
     }
-    yield await selectRuns(engine, selectedFor, filter);
+    yield await selectRuns(engine, selectedFor, { ...filter, force });
   } else if (id === undefined) throw invalidRequestError(`The action ${action} needs the id of a run`);
   else {
     const runId = exact && filter.account === undefined
@@ -175,17 +187,23 @@ async function detailsOf(
     ...isQueued(runRecord, system.clock.wall()) && { queued: true },
     ...runRecord.ended === undefined && pauseFieldOf(await pause.read()),
     canceled: runRecord.canceled === true,
-    due: runRecord.owner === undefined ? runRecord.due : undefined,
+    due: runRecord.owner === undefined && !owesNotice(runRecord) ? runRecord.due : undefined,
     ...stepAwaitingOperator(runRecord, journalEntries) && { takesNoEffect: true },
     ...runRecord.hasUndone && { hasUndone: true },
-    parent: runRecord.parent && {
-      workflow: runRecord.parent.workflow,
-      id: publicId(runRecord.parent.id),
-      ...isAccountScopedId(runRecord.parent.id) && { account: runRecord.account },
-    },
+    parent: parentOf(runRecord),
     trace: start?.kind === "start" ? traceIdOf(new Map(start.metadata).get(TRACEPARENT)) : undefined,
     tasks,
     omitted: allTasks.length - tasks.length,
+  };
+}
+
+function parentOf({ parent, remoteParent, account }: RunRecord): RunDetails["parent"] {
+  const run = remoteParent ?? (parent && { ...parent, service: undefined, account });
+  return run && {
+    ...run.service !== undefined && { service: run.service },
+    workflow: run.workflow,
+    id: publicId(run.id),
+    ...isAccountScopedId(run.id) && { account: run.account },
   };
 }
 

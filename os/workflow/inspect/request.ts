@@ -21,6 +21,7 @@ import {
 } from "../../shared/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { LISTED_STATES } from "../flow.ts";
+import { CALL_TAG, type ChildNotice } from "../remote/messages.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../internal/schemas.ts";
 import {
@@ -83,6 +84,13 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
   served: optional(listOf(TEXT, 100_000)),
 });
 
+const NOTICE_SCHEMA = fields<ChildNotice & { readonly action: string }>({
+  action: TEXT,
+  id: STORED_ID,
+  call: CALL_TAG,
+  ended: optional(integer(0)),
+});
+
 /**
  * Validates an operator's request, and returns it.
  *
@@ -95,6 +103,15 @@ export function parseOperatorRequest(input: unknown): OperatorRequest {
     const { detail, details } = MuonError.from(error);
     throw invalidRequestError(detail, details);
   }
+}
+
+/**
+ * Validates the notice of a child in another service, and returns it.
+ *
+ * @throws {MuonError} `invalid_argument`, if a field is invalid.
+ */
+export function parseChildNotice(input: unknown): ChildNotice {
+  return checked(NOTICE_SCHEMA, input, "notice");
 }
 
 /** Returns the error for an invalid request. */

@@ -93,7 +93,7 @@ function applyJournalEntry(previous: TimedTask | undefined, journalEntry: Journa
     : { failures, failedAt, reason: journalEntry.reason ?? reason };
   const child = journalEntry.child ?? previous?.child;
   const task = { type, name, began, ...failureFields, ...child && { child } };
-  if (kind === "open" || kind === "retry" || kind === "cancel") return { ...task, outcome: "open", until };
+  if (kind !== "ok" && kind !== "error") return { ...task, outcome: "open", until };
   if (kind === "error") return { ...task, outcome: "failed", ended: time };
   return {
     ...task,

@@ -7,12 +7,14 @@
 import type { WorkflowCode } from "../../../runtime/server/workflows.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
+import type { ParentNotifier } from "../remote/parent_notifier.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import type { ClaimOwners } from "../run/claim_owners.ts";
 import type { RunEndNotifier } from "../run/run_end_notifier.ts";
+import { isResultAwaitedByParent } from "../store/notices.ts";
 import type { PauseFlag } from "../store/pause_flag.ts";
 import type { RunLimiters } from "../store/run_limiters.ts";
-import type { RunRecord } from "../store/run_record.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import type { RunStore, WorkflowStoreCall } from "../store/run_store.ts";
 
 /** The dependencies of the code that runs one workflow on one node. */
@@ -29,6 +31,8 @@ export interface EngineDependencies {
   readonly endNotifier: RunEndNotifier;
   /** Creates the owner ids for this node's claims, and notifies the nodes that own other runs. */
   readonly owners: ClaimOwners;
+  /** Notifies the parents in other services when their children end. */
+  readonly parents: ParentNotifier;
   /** Clock, random numbers and platform. */
   readonly system: System;
   /** A logger that adds the service and the workflow to each line. */
@@ -62,11 +66,26 @@ export interface SiblingEngine {
 }
 
 /**
- * Notifies this node's worker that the parent of a run that has just ended may be due. Does nothing if the run has no
- * parent.
+ * Wakes the parent of a run that has just ended, if it has one. A parent in this service has its notice already, so only
+ * this node's worker is told.
  */
-export function wakeParent({ findSibling }: EngineDependencies, { parent }: RunRecord): void {
+export function wakeParent(
+  { findSibling, parents }: EngineDependencies,
+  run: Omit<StoredRunRecord, "revision">,
+): void {
+  const { parent, remoteParent } = run.runRecord;
   if (parent !== undefined) findSibling(parent.workflow)?.worker.onRunChanged(parent.id);
+  if (remoteParent !== undefined) parents.notifySoon(run);
+}
+
+/** Whether the parent of an ended run, in any service, may still need the run's result. */
+export function isResultAwaited(
+  { runs, parents }: EngineDependencies,
+  runRecord: RunRecord,
+): Promise<boolean> {
+  return runRecord.remoteParent === undefined
+    ? isResultAwaitedByParent(runs, runRecord)
+    : parents.isResultAwaited(runRecord);
 }
 
 /**

@@ -9,6 +9,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Store } from "../../kv/stores.ts";
 import { WorkflowOperations } from "./operations.ts";
 import type { EngineDependencies } from "./dependencies.ts";
+import { ParentNotifier } from "../remote/parent_notifier.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import { ClaimOwners } from "../run/claim_owners.ts";
@@ -35,9 +36,10 @@ export function createEngine(
   { store, findSibling }: Pick<EngineDependencies, "findSibling"> & { readonly store: Store },
   context: ResourceContext,
 ): Engine {
-  const { system, log } = context;
+  const { system, caller } = context;
   const { service, member } = workflow;
   const { clock, platform } = system;
+  const log = context.log.with({ service, workflow: member });
   const runStore = new RunStore(store, new WorkflowKeys(service, member));
   const pause = new PauseFlag(runStore, context);
   const dependencies: EngineDependencies = {
@@ -47,8 +49,15 @@ export function createEngine(
     pause,
     endNotifier: new RunEndNotifier(),
     owners: new ClaimOwners(workflow, context),
+    parents: new ParentNotifier({
+      runs: runStore,
+      retention: workflow.settings.retention,
+      caller,
+      clock,
+      log,
+    }),
     system,
-    log: log.with({ service, workflow: member }),
+    log,
     findSibling,
     nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
   };

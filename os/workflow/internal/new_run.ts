@@ -26,7 +26,7 @@ export interface CheckedInput {
 export interface NewRun
   extends
     Omit<CheckedInput, "value">,
-    Pick<RunRecord, "account" | "causes" | "hasNoCause" | "replacesUndone" | "parent"> {
+    Pick<RunRecord, "account" | "causes" | "hasNoCause" | "replacesUndone" | "parent" | "remoteParent"> {
   /** The id under which the run will be stored. */
   readonly id: string;
   /** The run's first journal entry. */
@@ -64,7 +64,7 @@ export async function checkRunInput(
  */
 export async function prepareNewRun(
   dependencies: EngineDependencies,
-  { id, limit, account, causes, hasNoCause, replacesUndone, parent, ...run }: NewRun,
+  { id, limit, account, causes, hasNoCause, replacesUndone, parent, remoteParent, ...run }: NewRun,
 ): Promise<NewRunCommit> {
   const { workflow: { settings: { version } }, limiters, runs, system: { clock } } = dependencies;
   const limiterEntry = limit && await limiters.prepareEntry(limit, id);
@@ -81,6 +81,7 @@ export async function prepareNewRun(
     hasNoCause,
     replacesUndone,
     parent,
+    remoteParent,
     format: 3,
   };
   const journalEntries = [{ ...run.startEntry, time, isStrict: true } as const];

@@ -24,6 +24,8 @@ import type { RunResult } from "../client.ts";
 import type { RunStatus, RunUpdate } from "../flow.ts";
 import type { WorkflowOperation } from "../options.ts";
 import { type EngineDependencies, wakeParent } from "./dependencies.ts";
+import { serveParent } from "../remote/child_operations.ts";
+import type { ChildNotice, NoticeResponse, ParentOperation, ParentRequest } from "../remote/messages.ts";
 import { decode, encode, encodeValue } from "../replay/journal_entries.ts";
 import { waitForRunResult } from "./result.ts";
 import { withNewKey } from "../retry/new_key.ts";
@@ -33,6 +35,7 @@ import type { WorkflowWorker } from "../run/worker.ts";
 import { RunStarter, type StartRequest } from "./start.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
+  dueContactsOf,
   endedRunRecord,
   isWaitingToBegin,
   resumptionOf,
@@ -42,7 +45,7 @@ import {
   type StoredSignal,
   wokenRunRecord,
 } from "../store/run_record.ts";
-import { parentNotificationSteps } from "../store/notices.ts";
+import { parentNotificationSteps, withRemoteNotice } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { checkMayBeDeleted } from "../store/undone_runs.ts";
 import type { WorkflowStoreCall } from "../store/run_store.ts";
@@ -91,6 +94,11 @@ export class WorkflowOperations {
    * to the stored id here.
    */
   async serve(operation: WorkflowOperation, request: SendRequest, ctx: Context): Promise<unknown> {
+    if ("parent" in request) {
+      const engine = { dependencies: this.#dependencies, operations: this, starter: this.#starter };
+      const call = { operation: operation as ParentOperation, request: request as ParentRequest };
+      return await serveParent(engine, call, ctx);
+    }
     if (operation === "start") return await this.start(request, ctx);
     const { id } = await locateRun(this.#dependencies, request.id, ctx);
     return await this[operation]({ ...request, id }, ctx);
@@ -158,14 +166,39 @@ export class WorkflowOperations {
     });
   }
 
-  /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
+  /**
+   * Stores the notice of a child in another service, and wakes the run. Returns whether the run has yet to record the
+   * child's result.
+   */
+  async takeNotice({ id, call: tag, ended }: ChildNotice, call: WorkflowStoreCall): Promise<NoticeResponse> {
+    let isAwaited = false;
+    const updatedRun = await this.#updateRunRecord(id, call, (storedRecord, now) => {
+      const runRecord = ended === undefined
+        ? undefined
+        : withRemoteNotice(storedRecord, { call: tag, time: ended }, now);
+      isAwaited = (runRecord ?? storedRecord).notices?.some((notice) => notice.call === tag) === true;
+      return runRecord && { runRecord };
+    }).catch((error): undefined => {
+      if (MuonError.from(error).status !== "not_found") throw error;
+      isAwaited = false;
+    });
+    if (updatedRun !== undefined) void this.#dependencies.owners.notify(updatedRun);
+    return { isAwaited };
+  }
+
+  /**
+   * Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. With `force`, which only
+   * operators can pass, the run gives up the children in other services that it cannot reach.
+   */
   async cancel(
-    { id, byParent }: RunRequest & Pick<RunRecord, "byParent">,
+    { id, byParent, force }: RunRequest & Pick<RunRecord, "byParent"> & {
+      readonly force?: boolean | undefined;
+    },
     call: WorkflowStoreCall,
   ): Promise<void> {
     const { workflow: { settings: { retention } }, runs, limiters, endNotifier, owners } = this.#dependencies;
     const updatedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
-      if (runRecord.canceled) return undefined;
+      if (runRecord.canceled && (!force || runRecord.ended !== undefined)) return undefined;
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be canceled");
       // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
       if (!runRecord.unclaimed) {
@@ -173,7 +206,8 @@ export class WorkflowOperations {
           runRecord: {
             ...runRecord.requeued ? runRecord : wokenRunRecord(runRecord, now),
             canceled: true,
-            byParent,
+            byParent: runRecord.canceled ? runRecord.byParent : byParent,
+            ...force && { isForced: true, contacts: dueContactsOf(runRecord) },
           },
         };
       }
@@ -234,7 +268,14 @@ export class WorkflowOperations {
       const runRecord = await prepare({ id, runRecord: storedRecord, journal, now });
       if (runRecord === undefined) return undefined;
       const resumed = resumptionOf(journal.journalEntries, now);
-      return { runRecord: { ...wokenRunRecord(runRecord, now), blocks: undefined, resumed } };
+      return {
+        runRecord: {
+          ...wokenRunRecord(runRecord, now),
+          blocks: undefined,
+          resumed,
+          contacts: dueContactsOf(runRecord),
+        },
+      };
     });
     if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
@@ -319,7 +360,7 @@ export class WorkflowOperations {
       );
       if (revision === undefined) return CONFLICT;
       const updatedRun = { id, runRecord: update.runRecord, revision };
-      if (update.runRecord.ended !== undefined) wakeParent(this.#dependencies, update.runRecord);
+      if (update.runRecord.ended !== undefined) wakeParent(this.#dependencies, updatedRun);
       else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expectDueRun(update.runRecord.due);
       return updatedRun;
     });

@@ -12,6 +12,7 @@ import { type Field, fields, oneOf } from "../../shared/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { RUN_STATES } from "../flow.ts";
 import type { WorkflowOperation, WorkflowSettings } from "../options.ts";
+import { PARENT_FIELD } from "../remote/messages.ts";
 
 type Json = Record<string, unknown>;
 
@@ -37,6 +38,7 @@ export function operationSchemasOf(
 ): Record<WorkflowOperation, { readonly input: AnySchema; readonly output?: AnySchema }> {
   const id = RUN_ID.json;
   const runIdSchema = fields({ id: RUN_ID });
+  const runOrChildSchema = fieldsOrWithParent({ id: RUN_ID });
   const signalNames = Object.keys(signals);
   const signalJson = (name: string, embed: EmbedSchema): Json =>
     objectJsonWith({ id, signal: { type: "string", const: name } }, "data", {
@@ -47,7 +49,7 @@ export function operationSchemasOf(
     start: {
       input: schemaWithJson(
         (embed) => objectJsonWith({ id }, "input", { schema: input, json: embed("input", input) }),
-        fields({ id: RUN_ID, input: ANY_VALUE }),
+        fieldsOrWithParent({ id: RUN_ID, input: ANY_VALUE }),
       ),
     },
     send: {
@@ -59,11 +61,11 @@ export function operationSchemasOf(
         fields({ id: RUN_ID, signal: oneOf(signalNames), data: ANY_VALUE }),
       ),
     },
-    cancel: { input: runIdSchema },
+    cancel: { input: runOrChildSchema },
     resume: { input: runIdSchema },
     status: { input: runIdSchema, output: schemaWithJson(statusJson) },
     result: {
-      input: runIdSchema,
+      input: runOrChildSchema,
       output: schemaWithJson((embed) =>
         objectJson({ state: RUN_STATE_SCHEMA }, { output: embed("output", output), reason: TEXT_SCHEMA })
       ),
@@ -83,8 +85,19 @@ export function operationSchemasOf(
   };
 }
 
+/** Validates the fields of a request that a parent in another service may send, too. Other callers never see its field. */
+function fieldsOrWithParent(fieldsByName: Readonly<Record<string, Field>>): AnySchema {
+  const [ofCaller, ofParent] = [fields(fieldsByName), fields({ ...fieldsByName, parent: PARENT_FIELD })];
+  const validate = (value: unknown) =>
+    runSchema(Object.hasOwn(Object(value), "parent") ? ofParent : ofCaller, value);
+  return { "~standard": { ...ofCaller["~standard"], validate } };
+}
+
 function statusJson(): Json {
-  const childSchema = objectJson({ workflow: TEXT_SCHEMA, id: TEXT_SCHEMA }, { account: TEXT_SCHEMA });
+  const childSchema = objectJson({ workflow: TEXT_SCHEMA, id: TEXT_SCHEMA }, {
+    service: TEXT_SCHEMA,
+    account: TEXT_SCHEMA,
+  });
   const taskSchema = objectJson({ type: TEXT_SCHEMA, name: TEXT_SCHEMA }, {
     until: NUMBER_SCHEMA,
     signals: TEXT_LIST,

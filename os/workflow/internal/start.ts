@@ -17,6 +17,7 @@ import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { StoreCall } from "../../kv/stores.ts";
 import { CONFLICT } from "../../kv/key_mutexes.ts";
 import { digest } from "../../responses/digest.ts";
+import type { KvStep } from "../../store/kv.ts";
 import { type LocatedRun, locateRun } from "./accounts.ts";
 import { CALLER_ACCOUNT_HEADER, START_CAUSE_HEADER } from "../client.ts";
 import { type CheckedInput, checkRunInput, type NewRun, prepareNewRun } from "./new_run.ts";
@@ -27,7 +28,7 @@ import type { ClaimedRun } from "../run/execution.ts";
 import type { WorkflowWorker } from "../run/worker.ts";
 import { deleteRun } from "../store/deletion.ts";
 import { undoneWorkOf } from "../store/undone_runs.ts";
-import type { StoredRunRecord } from "../store/run_record.ts";
+import type { RemoteParentRef, StoredRunRecord } from "../store/run_record.ts";
 import { isAccountScopedId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 
@@ -84,6 +85,26 @@ export class RunStarter {
     if (undoingRunId !== undefined) {
       throw cannotStartError(request.id, "is still undoing its steps. Start it when it has ended");
     }
+  }
+
+  /**
+   * Tries once to store the child of a parent in another service. Returns `false` after a conflict.
+   *
+   * @param child `steps` are further conditions of the commit.
+   */
+  async createChild(
+    request: StartRequest,
+    { parent, steps }: { readonly parent: RemoteParentRef; readonly steps: readonly KvStep[] },
+    ctx: Context,
+  ): Promise<boolean> {
+    const { limiters, pause } = this.#dependencies;
+    const { located, input, startEntry, cause } = await this.#prepareStart(request, ctx);
+    await pause.check();
+    const run = { ...input, ...located, startEntry, causes: [cause], remoteParent: parent };
+    const create = (): Promise<boolean> => this.#createRun(run, ctx, steps);
+    return await (input.limit === undefined
+      ? create()
+      : limiters.commitExclusively(input.limit.name, create));
   }
 
   async #prepareStart({ id: givenId, input: rawInput }: StartRequest, ctx: Context): Promise<PreparedStart> {
@@ -151,7 +172,7 @@ export class RunStarter {
           return;
         }
         const stateText = runRecord.canceled ? "is canceled" : "has failed";
-        if (runRecord.parent !== undefined) {
+        if ((runRecord.parent ?? runRecord.remoteParent) !== undefined) {
           throw cannotStartError(givenId, `is a child, and ${stateText}. Use another id`);
         }
         if (!reuseId) {
@@ -180,7 +201,7 @@ export class RunStarter {
   }
 
   /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */
-  async #createRun(run: NewRun, ctx: Context): Promise<boolean> {
+  async #createRun(run: NewRun, ctx: Context, extraSteps: readonly KvStep[] = []): Promise<boolean> {
     const { runs, system: { clock } } = this.#dependencies;
     const { id } = run;
     const { journalEntries, entry, ...created } = await prepareNewRun(this.#dependencies, run);
@@ -192,7 +213,7 @@ export class RunStarter {
       runRecord = slots.withNewClaim(runRecord);
     }
     try {
-      const steps = [...runs.replacing({ id, revision: 0 }, runRecord), ...created.steps];
+      const steps = [...runs.replacing({ id, revision: 0 }, runRecord), ...created.steps, ...extraSteps];
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
       const journal = {

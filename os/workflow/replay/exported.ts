@@ -8,6 +8,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { ExportedJournal } from "../../../runtime/server/workflows.ts";
 import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
+import type { ChildRun } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "./journal_entries.ts";
 import { Replay, type ReplayOptions } from "./replay.ts";
@@ -24,11 +25,14 @@ export function exportJournal(
       ...journalEntry.kind === "start"
         ? { kind: journalEntry.kind, time: journalEntry.time, ...journalEntry.isStrict && { isStrict: true } }
         : journalEntry,
-      ..."child" in journalEntry &&
-        { child: { workflow: journalEntry.child!.workflow, id: journalEntry.child!.id } },
+      ..."child" in journalEntry && { child: withoutAccount(journalEntry.child!) },
       value: journalEntry.value && toBase64(journalEntry.value),
     })),
   };
+}
+
+function withoutAccount({ account: _, ...child }: ChildRun): ChildRun {
+  return child;
 }
 
 function withoutReasonFields(journalEntry: JournalEntry): JournalEntry {

@@ -60,9 +60,10 @@ export interface JournalStartEntry {
 export interface JournalTaskEntry {
   /**
    * What happened to the task. `open` begins a sleep, a wait, a call or the time limit of a step. `retry` is a failed
-   * attempt, and `cancel` cancels a child. `ok` and `error` end the task.
+   * attempt, and `cancel` cancels a child. `starting` precedes the start of a child in another service. `ok` and `error`
+   * end the task.
    */
-  readonly kind: "open" | "retry" | "cancel" | "ok" | "error";
+  readonly kind: "starting" | "open" | "retry" | "cancel" | "ok" | "error";
   /** The time of the entry. */
   readonly time: number;
   /** The type of the task. */
@@ -82,7 +83,7 @@ export interface JournalTaskEntry {
   readonly signal?: string;
   /** The last part of the store key of the received signal. Absent in the entries of eefecb9. */
   readonly digest?: string;
-  /** The run that a call has started. */
+  /** The run that a call has started. In a `starting` entry, it has the names that the start sends. */
   readonly child?: ChildRun;
   /** Whether the child that returned this error has called an undo. Entries from before 0.1.0 may lack this. */
   readonly hasUndone?: true;
@@ -123,6 +124,11 @@ export type JournalEntry = JournalStartEntry | JournalTaskEntry | JournalRunEntr
 /** Whether a journal entry belongs to a step or an undo. No rewrite of a journal adds or removes such an entry. */
 export function isStepEntry(journalEntry: JournalEntry): boolean {
   return "type" in journalEntry && (journalEntry.type === "step" || journalEntry.type === "undo");
+}
+
+/** Whether a journal entry only records a try, of which an outage may cause any number. */
+export function isTryEntry({ kind }: JournalEntry): boolean {
+  return kind === "retry" || kind === "starting";
 }
 
 /** The `id` of the errors of workflows. */

@@ -461,8 +461,12 @@ export class Replay {
  * otherwise its result is read again.
  */
 function applyToCall(call: ChildCall, { kind, child, time }: JournalTaskEntry): void {
-  if (kind === "cancel") call.isCanceled = true;
-  else Object.assign(call, { child: kind === "open" ? child : undefined, began: time });
+  if (kind === "cancel") return void (call.isCanceled = true);
+  call.child = kind === "retry" ? undefined : child;
+  call.began = time;
+  call.isStarting = kind === "starting";
+  if (kind === "starting") call.request = child;
+  if (kind === "retry") call.attempt++;
 }
 
 /** Keeps the earliest expiry of a step's keys, because a later call may not have reached its service to renew them. */

@@ -16,8 +16,18 @@ import {
   retryPolicyOf,
 } from "../../../runtime/base/model/policy.ts";
 import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
-import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
+import { TEXT } from "../../shared/fields.ts";
+import type {
+  ChildOptions,
+  ChildRun,
+  OpenTask,
+  RunOptions,
+  Signals,
+  StepAttempt,
+  StepOptions,
+} from "../flow.ts";
 import { RUN_ID } from "../internal/schemas.ts";
+import { type RemoteTarget, remoteTargetOf } from "../remote/target.ts";
 import { encodeValue, type JournalTaskEntry, type SentKeys } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */
@@ -88,6 +98,10 @@ export interface ChildCall {
   readonly tag: string;
   /** Name of the child's method. */
   readonly workflow: string;
+  /** The workflow of another service that the method names. @default {the child is in this service} */
+  readonly remote: RemoteTarget | undefined;
+  /** The account that the method names for a child in another service. */
+  readonly account: string | undefined;
   /** The encoded input of the child, as it was when the method made the call. */
   readonly input: Uint8Array;
   /** The child's id, if the method has chosen one. */
@@ -98,6 +112,12 @@ export interface ChildCall {
   readonly until?: undefined;
   /** The child run, or `undefined` until its start is recorded. */
   child?: ChildRun | undefined;
+  /** For a child in another service: its method, its id and the account, as its recorded start names them. */
+  request?: ChildRun | undefined;
+  /** Whether a start may have been sent to another service, and no response is recorded. */
+  isStarting?: boolean;
+  /** How many starts have been taken back, or have lost their child. */
+  attempt: number;
   /** When the start of the child was recorded. */
   began?: number;
   /** Whether the cancellation of the child is recorded. */
@@ -115,6 +135,11 @@ export function isStep(task: Task): task is Step {
 /** Whether a task is a sleep or a wait. */
 export function isSleepOrWait(task: Task): task is SleepOrWait {
   return task.type === "sleep" || task.type === "wait";
+}
+
+/** Returns the other service in which the child of a call runs or will run, or `undefined` for the parent's own. */
+export function serviceOfCall({ child, remote }: ChildCall): string | undefined {
+  return (child ?? remote)?.service;
 }
 
 /** Returns when the time limit of a step ends, or `Infinity` if it has none, or the limit has not begun. */
@@ -199,11 +224,15 @@ export function createUndoTask(task: Step | ChildCall): Step {
 export function createCallTask(
   { name, tag }: Pick<ChildCall, "name" | "tag">,
   { method, input }: Readonly<Record<"method" | "input", unknown>>,
-  options: ChildOptions<unknown> = {},
+  options: ChildOptions<unknown> & RunOptions = {},
 ): ChildCall {
-  checkNames(options, { names: ["id", "undo"], of: "call" });
-  const { id, undo } = options;
-  const workflowName = typeof method === "function" ? method.name : method;
+  const remote = remoteTargetOf(method);
+  checkNames(options, { names: ["id", "undo", ...remote ? ["account"] : []], of: "call" });
+  const { id, undo, account } = options;
+  if (account !== undefined && !TEXT.accepts(account)) {
+    throw new TypeError(`its account must be ${TEXT.expected}`);
+  }
+  const workflowName = remote?.method ?? (typeof method === "function" ? method.name : method);
   if (typeof workflowName !== "string") {
     throw new TypeError(`its workflow must be a method or its name: current value is ${valueText(method)}`);
   }
@@ -214,6 +243,9 @@ export function createCallTask(
     name,
     tag,
     workflow: workflowName,
+    remote,
+    account,
+    attempt: 0,
     id,
     undo,
     input: encodeValue(input, `input of ${workflowName}`),

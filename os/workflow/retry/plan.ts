@@ -87,6 +87,9 @@ export async function planRetry(
 
   const childPlans: RetryPlan[] = [];
   for (const { child } of errorsToRetry) {
+    if (child?.service !== undefined) {
+      throw cannotRetryError(id, `its child "${child.id}" in ${child.service} has failed or was canceled`);
+    }
     if (child !== undefined) childPlans.push(...await planChildRetry(engine, child, call));
   }
   const changedBatches = batches.filter(({ journalEntries }) =>

@@ -29,9 +29,10 @@ export interface RunToResume {
   readonly now: number;
 }
 
-/** Whether a run is blocked, or has a step or an undo that waits for its next attempt. */
+/** Whether a run is blocked, or has a step, an undo or a call to another service that waits for its next attempt. */
 export function isResumable({ runRecord, journal, now }: RunToResume): boolean {
   if (runRecord.state === "blocked") return true;
+  if (runRecord.contacts?.some(({ failingSince }) => failingSince !== undefined)) return true;
   // Do not wake a run that waits for its limit, because only its limiter may make that run due.
   return !isWaitingToBegin(runRecord) &&
     timeLineOf(journal.journalEntries).some(({ type, until = now }) =>

@@ -22,8 +22,11 @@ export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStore
   const { runs } = engine.dependencies;
   return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
     const storedRun = await runs.getExisting(id, call);
-    const { parent, state } = storedRun.runRecord;
+    const { parent, remoteParent, state } = storedRun.runRecord;
     if (state !== "failed") throw cannotRetryError(id, `its state is ${state}`);
+    if (remoteParent !== undefined) {
+      throw cannotRetryError(id, `it is a child, and its parent in ${remoteParent.service} gets its error`);
+    }
     if (parent === undefined) return await applyRetryPlan(await planRetry(engine, storedRun, call), call);
     throw cannotRetryError(
       id,
@@ -60,6 +63,7 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     lastEntry: undefined,
     canceled: undefined,
     byParent: undefined,
+    isForced: undefined,
     reason: undefined,
     blocks: undefined,
     takeovers: undefined,

@@ -7,31 +7,24 @@
 
 import { retryDelay } from "../../../runtime/broker/rules.ts";
 import type { CallRepeater } from "../../../runtime/client/client.ts";
-import { ACCOUNT, CARRIED_ACCOUNT, decodeAccount } from "../../../runtime/events/credentials.ts";
-import type { JobHost } from "../../../runtime/mesh/jobs.ts";
-import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
-import { isOfCall, MuonError, type Status, valueText } from "../../../runtime/base/model/errors.ts";
+import { MuonError, valueText } from "../../../runtime/base/model/errors.ts";
 import { KEY_LIFETIME, KEY_MAY_BE_FORGOTTEN } from "../../../runtime/base/model/idempotency.ts";
 import { hasUnknownOutcome } from "../../../runtime/base/model/own_errors.ts";
-import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/base/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
 import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import { joinSpan } from "../../../runtime/server/server.ts";
 import { unwrapAbort } from "../../../runtime/base/log/causes.ts";
-import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
+import type { Carrier } from "../../../runtime/server/server_call.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { MAX_TTL } from "../../store/kv.ts";
-import type { EngineDependencies } from "../internal/dependencies.ts";
-import type { ReportsProgress } from "../progress.ts";
 import {
   decode,
   encodeError,
   encodeValue,
   isPlainObject,
-  type JournalStartEntry,
   type JournalTaskEntry,
   reasonTextOf,
   toLoggableError,
@@ -39,20 +32,12 @@ import {
 } from "../replay/journal_entries.ts";
 import { type Step, stepDeadlineOf, taskLabelOf } from "../replay/tasks.ts";
 import type { RunRecord } from "../store/run_record.ts";
-import { publicId } from "../store/run_id.ts";
 import { isResumedAfterLimit, timeLimitError } from "./idle_steps.ts";
-import { isDeliberate } from "./uncaught_faults.ts";
+import { StepContext, type StepScope } from "./step_context.ts";
+import { isDeliberate, isDeniedCall, isSetupFault } from "./uncaught_faults.ts";
 
 /** The run that an attempt belongs to. */
-export interface AttemptScope {
-  /** The dependencies of the workflow's engine. */
-  readonly dependencies: EngineDependencies;
-  /** The method, and what the context of a step needs. */
-  readonly host: JobHost;
-  /** The id under which the run is stored. */
-  readonly id: string;
-  /** The run's first journal entry, which has the metadata and the account that steps inherit. */
-  readonly start: JournalStartEntry;
+export interface AttemptScope extends StepScope {
   /** The run's effective `onFault` setting. */
   readonly onFault: "block" | "fail";
   /** Whether only a deliberate error may fail the run. */
@@ -65,49 +50,10 @@ export interface AttemptScope {
   readonly onProgress: (json: string) => void;
 }
 
-/**
- * The statuses that point to a setup problem: the called service has not been deployed with the method yet, or this
- * service lacks valid credentials.
- */
-const SETUP_FAULT_STATUSES: readonly Status[] = ["unimplemented", "unauthenticated"];
 /** The maximum length of an error message in a span. */
 const MAX_SPAN_DETAIL_LENGTH = 10_000;
 /** The shortest time that a step's idempotency keys outlast its planned retries, in ms, for an outage or an operator. */
 const MIN_KEY_RESERVE = 30 * 86_400_000;
-
-/**
- * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
- * adds.
- */
-class StepContext extends ServerCall implements ReportsProgress {
-  onProgress: ReportsProgress["onProgress"];
-  readonly #log: () => Logger;
-
-  constructor({ dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
-    const { member, settings: { errors } } = dependencies.workflow;
-    super(host.server, {
-      service: host.service,
-      definition: { name: member, member, idempotent: true, errors },
-      endpoint: member,
-      kind: "event",
-      input: undefined,
-      metadata: Metadata.trusted(new Map(start.metadata)),
-      carrier,
-    });
-    this.#log = () =>
-      dependencies.log.with({ run: publicId(id), [step.type]: step.name, trace: this.traceId });
-    if (start.account === undefined) return;
-    this.values.set(ACCOUNT, decodeAccount(start.account));
-    this.values.set(CARRIED_ACCOUNT, {
-      account: start.account,
-      forwards: host.service.forward.includes("authorization"),
-    });
-  }
-
-  override get log(): Logger {
-    return this.#log();
-  }
-}
 
 /** An attempt that has not ended. */
 export class RunningAttempt implements Carrier, CallRepeater {
@@ -318,19 +264,13 @@ export class RunningAttempt implements Carrier, CallRepeater {
     // Any other error of an undo is recorded, and the run then waits for `resume`.
     if (type === "undo") return isLastAttempt && isUnexpectedFailure(error) && !this.hasUnknownOutcome;
     if (isUnexpectedFailure(error)) return isLastAttempt;
-    if (isFault) return true;
-    // Treat a schema violation as a fault. It is seldom a deliberate response: usually a field is misspelt, or two
-    // services run different releases.
-    const isSchemaViolation = error.details?.some((detail) => detail.type === "muon.Issues") === true;
-    return hasReturned ||
-      ((isSchemaViolation || SETUP_FAULT_STATUSES.includes(error.status)) && declaredOf(error) === undefined);
+    return isFault || hasReturned || isSetupFault(error);
   }
 
   /** Whether a service has refused this caller. That usually comes from a guard, and says nothing about the run. */
   #isRefusedCaller(error: MuonError): boolean {
     const { start, failsOnlyOnDeliberateErrors } = this.#scope;
-    return start.isStrict === true && failsOnlyOnDeliberateErrors && isOfCall(error) &&
-      error.status === "permission_denied" && declaredOf(error) === undefined;
+    return start.isStrict === true && failsOnlyOnDeliberateErrors && isDeniedCall(error);
   }
 
   #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): JournalTaskEntry {

@@ -1,24 +1,21 @@
 /**
- * Starts, reads and cancels the children of a run. The run's owner commits the results, so a child is stored in the
+ * Starts, reads and cancels the children of a run in its own service. The run's owner commits the results, so a child is stored in the
  * same commit as the journal entry of its call.
  *
  * @module
  */
 
 import { MuonError, valueText } from "../../../runtime/base/model/errors.ts";
-import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { accountOfStartEntry } from "../internal/accounts.ts";
 import type { ChildRun } from "../flow.ts";
 import { type EngineDependencies, onFaultOf } from "../internal/dependencies.ts";
 import {
   decode,
-  encodeError,
   type JournalStartEntry,
   type JournalTaskEntry,
   MAX_VALUE_BYTES,
   reasonTextOf,
-  WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
 import { type ChildCall, taskLabelOf } from "../replay/tasks.ts";
 import { canceledError, readRunEnd } from "../internal/result.ts";
@@ -26,8 +23,15 @@ import { type CheckedInput, checkRunInput, prepareNewRun } from "../internal/new
 import { deleteRun } from "../store/deletion.ts";
 import type { ChildNotification, ParentRunRef, RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { withNotice } from "../store/notices.ts";
-import { MAX_RUN_ID_BYTES, publicId, storedId } from "../store/run_id.ts";
+import { publicId, storedId } from "../store/run_id.ts";
 import type { WorkflowStoreCall } from "../store/run_store.ts";
+import {
+  callEntryOf,
+  defaultChildId,
+  errorEntryOf,
+  lostChildEntryOf,
+  takenIdEntryOf,
+} from "./call_entries.ts";
 import { type ChildTask, MAX_CHILDREN_PER_TASK } from "./calls.ts";
 
 /** The parent run on whose children a child task works. */
@@ -150,7 +154,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   const starterAccount = runRecord.account ?? accountOfStartEntry(parentRun.start);
   const child: ChildRun = {
     workflow: member,
-    id: call.id ?? defaultId(publicId(id), call),
+    id: call.id ?? defaultChildId(publicId(id), call),
     ...settings.perAccount && starterAccount !== undefined && { account: starterAccount },
   };
   const childId = storedId(child.id, child.account);
@@ -165,12 +169,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   else if (isChildOfThisCall) {
     return { journalEntries: [openEntry], notices: withNoticesFor(parentRun, [call]) };
   } else if (existingRun !== undefined) {
-    const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
-    return {
-      journalEntries: [
-        errorEntryOf(call, new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID }), now),
-      ],
-    };
+    return { journalEntries: [takenIdEntryOf(call, child, now)] };
   }
   const startEntry = {
     kind: "start",
@@ -196,17 +195,6 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
 
 function cannotBeginResult(call: ChildCall, reason: string): ChildTaskResult {
   return { journalEntries: [], fault: { reason: `Cannot begin ${taskLabelOf(call)}: ${reason}` } };
-}
-
-/**
- * Returns the default id of a child. The call's tag makes the id unique for each start and restart of the parent, and
- * prevents other callers from taking the id first.
- */
-function defaultId(parentId: string, { name, tag }: ChildCall): string {
-  const suffix = `/${tag.slice(0, 12)}`;
-  const characters = [...`${parentId}/${name}`].slice(0, MAX_RUN_ID_BYTES);
-  while (utf8(characters.join("") + suffix).length > MAX_RUN_ID_BYTES) characters.pop();
-  return characters.join("") + suffix;
 }
 
 async function collectChildResults(
@@ -242,20 +230,7 @@ async function readChildResult(
   if (storedChild !== undefined && storedChild.runRecord.ended === undefined) return undefined;
   const childEnd = storedChild &&
     await readRunEnd(dependencies.runs.ofSibling(workflow), storedChild, storeCallOptions);
-  if (childEnd === undefined) {
-    const missingChildMessage = `The child "${id}" of ${workflow} has been deleted or lost`;
-    if (isUndoing) {
-      return errorEntryOf(
-        call,
-        new MuonError("not_found", missingChildMessage, { id: WORKFLOW_ERROR_ID }),
-        now,
-      );
-    }
-    return {
-      ...callEntryOf(call, "retry", now),
-      reason: `${missingChildMessage}. To start it again, resume this run`,
-    };
-  }
+  if (childEnd === undefined) return lostChildEntryOf(call, { isUndoing, now });
   if (childEnd.state === "done") return { ...callEntryOf(call, "ok", now), value: childEnd.value };
   const failure = childEnd.state === "failed"
     ? { ...callEntryOf(call, "error", now), value: childEnd.value, reason: storedChild!.runRecord.reason! }
@@ -333,16 +308,4 @@ function withNoticesFor(
   calls: readonly ChildCall[],
 ): readonly ChildNotification[] {
   return calls.reduce((all, { tag }) => withNotice(all, { call: tag, time: now }), notices);
-}
-
-function callEntryOf(
-  { type, name }: ChildCall,
-  kind: JournalTaskEntry["kind"],
-  time: number,
-): JournalTaskEntry {
-  return { kind, type, name, time };
-}
-
-function errorEntryOf(call: ChildCall, error: MuonError, time: number): JournalTaskEntry {
-  return { ...callEntryOf(call, "error", time), value: encodeError(error), reason: reasonTextOf(error) };
 }

@@ -20,7 +20,7 @@ import type { Replay } from "../replay/replay.ts";
 import { isSleepOrWait, isStep, type Step, stepDeadlineOf, type Task, taskLabelOf } from "../replay/tasks.ts";
 import { endedRunRecord, type RunRecord, toDueTime } from "../store/run_record.ts";
 import type { RunningAttempt } from "./attempt.ts";
-import { type ChildTask, nextChildTask } from "./calls.ts";
+import { type ChildTask, nextChildTask, outageReasonOf } from "./calls.ts";
 import type { CallFault } from "./children.ts";
 import {
   activeRunRecord,
@@ -386,6 +386,7 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
     recordOnRelease: {
       ...activeRecord,
       state,
+      reason: activeRecord.reason ?? outageReasonOf(calls, runRecord),
       due: toDueTime(dueAt),
       owner: undefined,
       takeovers: undefined,

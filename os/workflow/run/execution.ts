@@ -10,6 +10,7 @@ import { captureContext } from "../../../runtime/base/system/async_context.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import { onFaultOf, requiresDeliberateErrors } from "../internal/dependencies.ts";
+import { performRemoteTask, startingEntriesOf } from "../remote/remote_children.ts";
 import {
   decode,
   type JournalEntry,
@@ -77,6 +78,8 @@ export class Execution {
   #areEntriesNew: boolean;
   #conclusion: MethodConclusion | undefined;
   #callFault: CallFault | undefined;
+  /** Aborts the calls to children in other services. */
+  #remoteCalls: AbortController | undefined;
   #restartBatchPosition: Execution["restart"];
   /** The latest progress that a step has reported, as JSON, unless it has been recorded. */
   #newProgress: string | undefined;
@@ -157,6 +160,7 @@ export class Execution {
   /** Aborts the running steps. A node that stops then records the finished steps, and parks the run. */
   interrupt(): void {
     this.#abandonAttempts("This node no longer works on the run");
+    this.#remoteCalls?.abort();
     this.#wakeup.raise();
   }
 
@@ -253,6 +257,7 @@ export class Execution {
       return void await ownership.retryWhileStoreIsDown((storeCallOptions) => pause.read(storeCallOptions));
     }
     for (const step of decision.stepsToBegin ?? []) if (ownership.isSure()) this.#beginStep(step);
+    if (decision.childTask?.service !== undefined) return await this.#runRemoteTask(decision.childTask, now);
     if (decision.childTask !== undefined) return await this.#runChildTask(decision.childTask, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
     const mustWriteRecord = changesRunRecord(this.runRecord, replay, decision) ||
@@ -261,7 +266,7 @@ export class Execution {
     const runRecord = decision.recordOnRelease ??
       (mustWriteRecord ? runRecordAfter(this.runRecord, replay, decision) : undefined);
     if (runRecord !== undefined || decision.journalEntries?.length) {
-      return await this.#record(decision, runRecord);
+      return void await this.#record(decision, runRecord);
     }
     const delay = Math.min(
       ownership.untilRenewal(),
@@ -370,19 +375,53 @@ export class Execution {
       notices: childTaskResult.notices ?? runRecord.notices,
       checked: now,
     };
-    await this.#record(
-      { journalEntries },
-      runRecordAfter(recordWithNotices, this.#replay, { journalEntries }),
-      childTaskResult.steps,
-    );
-    if (this.#unappliedEntries.length > 0) childTaskResult.onCommit?.();
+    if (await this.#recordCalls(journalEntries, recordWithNotices, childTaskResult.steps)) {
+      childTaskResult.onCommit?.();
+    }
   }
 
+  async #runRemoteTask(childTask: ChildTask, now: number): Promise<void> {
+    const { dependencies, host } = this.#options;
+    const startingEntries = startingEntriesOf(childTask, { id: this.#id, now });
+    if (startingEntries.length > 0) {
+      if (!await this.#recordCalls(startingEntries, this.runRecord)) return;
+      await this.#applyRecordedEntries();
+    }
+    const { start, undoStartEntry } = this.#replay;
+    const calling = performRemoteTask({
+      dependencies,
+      host,
+      id: this.#id,
+      start: start!,
+      runRecord: this.runRecord,
+      isUndoing: undoStartEntry !== undefined,
+      signal: (this.#remoteCalls ??= new AbortController()).signal,
+      freshCalls: new Set(startingEntries.map(({ name }) => name)),
+    }, childTask);
+    const { journalEntries, update, fault } = await this.#ownership.renewDuring(calling);
+    // After a conflict, repeat only the commit. The notices of other children could otherwise undo each round of calls.
+    while (!this.#isAbandoned) {
+      if (await this.#recordCalls(firstCommitBatchOf(journalEntries), update(this.runRecord))) break;
+    }
+    // An operator may have given up these children during the calls.
+    this.#callFault = this.runRecord.isForced ? undefined : fault;
+  }
+
+  #recordCalls(
+    journalEntries: readonly JournalEntry[],
+    runRecord: RunRecord,
+    extraSteps?: readonly KvStep[],
+  ): Promise<boolean> {
+    const entries = { journalEntries };
+    return this.#record(entries, runRecordAfter(runRecord, this.#replay, entries), extraSteps);
+  }
+
+  /** Commits journal entries and a run record. Returns `false` if nothing is recorded, so that the owner must decide again. */
   async #record(
     { journalEntries: decidedEntries = [], receivedSignal }: Decision,
     runRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { endNotifier, workflow: { settings: { retention } }, system: { clock } } =
       this.#options.dependencies;
     const { batchCount } = this.#ownership.size;
@@ -394,7 +433,7 @@ export class Execution {
       if (value === undefined) {
         this.#replay.mismatchReason =
           `The data of the signal "${receivedSignal.signal}" is missing in the store`;
-        return;
+        return false;
       }
       journalEntries.push({ ...journalEntries.pop()!, value });
       if (this.runRecord.restarts !== undefined) {
@@ -404,7 +443,7 @@ export class Execution {
     const usageBefore = journalUsageOf(this.#ownership.size);
     const progress = this.#newProgress;
     const recordWithProgress = runRecord && progress !== undefined ? { ...runRecord, progress } : runRecord;
-    if (!await this.#ownership.commit({ journalEntries, runRecord: recordWithProgress, steps })) return;
+    if (!await this.#ownership.commit({ journalEntries, runRecord: recordWithProgress, steps })) return false;
     if (recordWithProgress !== runRecord) {
       this.#progressRecordedAt = clock.now();
       if (this.#newProgress === progress) this.#newProgress = undefined;
@@ -429,11 +468,12 @@ export class Execution {
         { facts: size.entryCount, entries: size.batchCount, bytes: size.bytes },
       );
     }
-    if (runRecord === undefined || runRecord.owner !== undefined) return;
+    if (runRecord === undefined || runRecord.owner !== undefined) return true;
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
     if (runRecord.ended !== undefined) {
       endNotifier.notifyEnded(this.#id, { state: runRecord.state, value: journalEntries.at(-1)?.value });
     }
+    return true;
   }
 
   #readSignalEntry({ digest }: UnreadSignal): Promise<KvEntry | undefined> {

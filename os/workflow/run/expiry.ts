@@ -1,5 +1,5 @@
 /**
- * Deletes the runs whose retention period is over. Deletion uses no concurrency slots, and handles one batch at a time,
+ * Deletes the runs whose retention period is over, and repeats the notices that ended runs owe their parents. Deletion uses no concurrency slots, and handles one batch at a time,
  * so live runs do not have to wait.
  *
  * @module
@@ -8,11 +8,16 @@
 import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import type { EngineDependencies } from "../internal/dependencies.ts";
+import { type EngineDependencies, isResultAwaited } from "../internal/dependencies.ts";
 import { deleteRun, prepareDeletionCommit } from "../store/deletion.ts";
-import { isMarkedAsEnded, toDueTime, versionOfIndexValue } from "../store/run_record.ts";
+import {
+  isMarkedAsEnded,
+  owesNotice,
+  releasedRunRecord,
+  toDueTime,
+  versionOfIndexValue,
+} from "../store/run_record.ts";
 import { idOfKey, timeOfDueKey } from "../store/keys.ts";
-import { isResultAwaitedByParent } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { commitEach } from "../store/shared_commits.ts";
 import { dueKeyRepairSteps, type TimeRange } from "./due_runs.ts";
@@ -125,7 +130,7 @@ export class ExpiredRunSweeper {
 
   /** Returns the steps that delete the run of a due key, or that extend its retention. */
   async #expiryStepsOf(entry: KvEntry): Promise<readonly KvStep[]> {
-    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
+    const { runs, parents, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
     const storedRun = await runs.read(idOfKey(entry.key));
     if (storedRun?.runRecord.ended === undefined || storedRun.runRecord.due !== timeOfDueKey(entry.key)) {
       // Leave the key of a live run to the scan for due runs. But repair a key that is marked as ended here, because
@@ -137,10 +142,16 @@ export class ExpiredRunSweeper {
       return [];
     }
     const { runRecord } = storedRun;
+    if (owesNotice(runRecord)) {
+      const nextRecord = await parents.recordAfterNotice(runRecord);
+      this.#options.onDue(nextRecord.due ?? Infinity);
+      return runs.replacing(storedRun, nextRecord);
+    }
     // Compute the expiry again, because the retention may have been raised since the run ended.
     let retainUntil = runRecord.deleting ? -Infinity : runRecord.ended! + retention;
     if (
-      !runRecord.deleting && retainUntil <= clock.wall() && await isResultAwaitedByParent(runs, runRecord)
+      !runRecord.deleting && retainUntil <= clock.wall() &&
+      await isResultAwaited(this.#dependencies, runRecord)
     ) {
       retainUntil = clock.wall() + EXTRA_RETENTION_FOR_PARENT;
     }
@@ -148,9 +159,12 @@ export class ExpiredRunSweeper {
       this.#options.onDue(retainUntil);
       return runs.replacing(storedRun, { ...runRecord, due: toDueTime(retainUntil) });
     }
-    const deletion = await prepareDeletionCommit(runs, storedRun);
+    const releasedRun = runRecord.deleting
+      ? storedRun
+      : { ...storedRun, runRecord: releasedRunRecord(runRecord) };
+    const deletion = await prepareDeletionCommit(runs, releasedRun);
     if (deletion.runRecord === undefined) return deletion.steps;
-    await deleteRun(runs, storedRun);
+    await deleteRun(runs, releasedRun);
     return [];
   }
 }

@@ -6,12 +6,12 @@
  */
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
-import { encode, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import { encode, isTryEntry, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { leaseDurationOf, type RunRecord, type StoredRunRecord } from "../store/run_record.ts";
 import { parentNotificationSteps } from "../store/notices.ts";
 import type { Journal, JournalBatch, JournalEnd, RunStore, WorkflowStoreCall } from "../store/run_store.ts";
@@ -170,6 +170,23 @@ export class RunOwnership {
   }
 
   /**
+   * Waits for work that must not reject, and renews the lease meanwhile.
+   *
+   * @throws {LostRun}
+   */
+  async renewDuring<T>(work: Promise<T>): Promise<T> {
+    let isDone = false;
+    const tracked = work.finally(() => isDone = true);
+    for (;;) {
+      await waitAtMost(this.#clock, Math.max(0, Math.ceil(this.untilRenewal())), tracked, {
+        background: false,
+      });
+      if (isDone) return await tracked;
+      await this.commit({ journalEntries: [], runRecord: this.runRecord });
+    }
+  }
+
+  /**
    * Retries an operation while the store is unreachable. It continues even after the lease has expired, because other
    * nodes may be cut off, too.
    */
@@ -298,5 +315,5 @@ export class RunOwnership {
  * fill the journal. The byte limit still applies to them.
  */
 export function countLimitedEntries(journalEntries: readonly JournalEntry[]): number {
-  return journalEntries.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
+  return journalEntries.reduce((count, journalEntry) => isTryEntry(journalEntry) ? count : count + 1, 0);
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { JournalEntry } from "../replay/journal_entries.ts";
+import { isTryEntry, type JournalEntry } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
 import { describeTask, type Task } from "../replay/tasks.ts";
 import { type RunRecord, toDueTime, type UnreadSignal } from "../store/run_record.ts";
@@ -44,12 +44,15 @@ export function activeRunRecord(
   { undoStartEntry }: Replay,
   tasks: readonly Task[],
 ): RunRecord {
+  const openCallTags = runRecord.notices &&
+    new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
   return {
     ...runRecord,
     state: undoStartEntry === undefined ? "running" : "undoing",
     reason: undoStartEntry?.reason,
     reasonFields: undefined,
     open: tasks.slice(0, MAX_LISTED_OPEN_TASKS).map(describeTask),
+    notices: runRecord.notices?.filter(({ call }) => openCallTags!.has(call)),
   };
 }
 
@@ -71,6 +74,7 @@ export function restartedRunRecord(
     takeovers: undefined,
     blocks: undefined,
     notices: undefined,
+    contacts: undefined,
     newKeys: undefined,
     resumed: undefined,
   };
@@ -102,14 +106,11 @@ export function runRecordAfter(
     ),
   );
   const tasks = replay.tasks().filter(({ name }) => !endedTaskNames.has(name));
-  const openCallTags = runRecord.notices &&
-    new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
   return {
     ...activeRunRecord(runRecord, replay, tasks),
     ...progressFieldsAfter(runRecord, replay, journalEntries),
     ...journalEntries[0]?.kind === "undo" && { reason: journalEntries[0].reason, open: undefined },
     inbox: runRecord.inbox.filter((signal) => signal !== receivedSignal),
-    notices: runRecord.notices?.filter(({ call }) => openCallTags!.has(call)),
   };
 }
 
@@ -123,6 +124,8 @@ function progressFieldsAfter(
     takeovers: journalEntries.length === 0 ? takeovers : undefined,
     // Do not reset `blocks` after a failed attempt. The attempt shows that the node is alive, but not that the cause of
     // the block is gone.
-    blocks: journalEntries.every(({ kind }) => kind === "retry" || kind === "error") ? blocks : undefined,
+    blocks: journalEntries.every((journalEntry) => isTryEntry(journalEntry) || journalEntry.kind === "error")
+      ? blocks
+      : undefined,
   };
 }

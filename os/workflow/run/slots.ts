@@ -307,7 +307,9 @@ export class RunSlots {
     // If a run that held a permit of the limit has ended, scan again now, because another run may have been admitted.
     const hasFreedPermit = claim.runRecord.gate !== undefined && execution.runRecord.ended !== undefined;
     slot.nextScanAt = hasFreedPermit ? execution.runRecord.ended : execution.runRecord.due;
-    if (execution.runRecord.ended !== undefined) wakeParent(this.#options.dependencies, execution.runRecord);
+    if (execution.runRecord.ended !== undefined) {
+      wakeParent(this.#options.dependencies, { id: claim.id, runRecord: execution.runRecord });
+    }
     const { restart } = execution;
     const { runs, workflow: { settings: { retention } } } = this.#options.dependencies;
     if (restart !== undefined) await cleanUpAfterRestart(runs, claim.id, { ...restart, retention });

@@ -5,7 +5,7 @@
  */
 
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
-import type { MuonError } from "../../../runtime/base/model/errors.ts";
+import { isOfCall, type MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import { hasUnknownOutcome, isRaisedByMuon } from "../../../runtime/base/model/own_errors.ts";
 import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
@@ -41,12 +41,37 @@ export interface RunBlockPlan {
   readonly runRecord: RunRecord;
 }
 
+/**
+ * The statuses that point to a setup problem: the called service has not been deployed with the method yet, or this
+ * service lacks valid credentials.
+ */
+const SETUP_FAULT_STATUSES: readonly Status[] = ["unimplemented", "unauthenticated"];
 const HOW_TO_UNDO_HINT =
   ". To fail the run and undo its steps, throw a declared error, or your own MuonError with a status such as failed_precondition";
 
 /** Whether the user's code has raised an error on purpose, so that the error may fail a run and start its undos. */
 export function isDeliberate(error: MuonError): boolean {
   return declaredOf(error) !== undefined || !(isUnexpectedFailure(error) || isRaisedByMuon(error));
+}
+
+/**
+ * Whether an error points to a setup problem. A schema violation counts, because it is seldom a deliberate response:
+ * usually a field is misspelt, or two services run different releases.
+ */
+export function isSetupFault(error: MuonError): boolean {
+  const isSchemaViolation = error.details?.some((detail) => detail.type === "muon.Issues") === true;
+  return (isSchemaViolation || SETUP_FAULT_STATUSES.includes(error.status)) &&
+    declaredOf(error) === undefined;
+}
+
+/** Whether a called service has denied its permission, without declaring that error. */
+export function isDeniedCall(error: MuonError): boolean {
+  return isOfCall(error) && error.status === "permission_denied" && declaredOf(error) === undefined;
+}
+
+/** Whether a called service has refused what a run asks for on purpose, so that the method gets the error. */
+export function isRefusalOfRun(error: MuonError): boolean {
+  return isDeliberate(error) && !isSetupFault(error) && !isDeniedCall(error);
 }
 
 /**

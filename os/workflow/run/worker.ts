@@ -224,6 +224,7 @@ export class WorkflowWorker {
     }
     slotWaitMonitor.stop();
     await Promise.all([slots.drained(), this.#expiredRunSweeper.idle()]);
+    await this.#dependencies.parents.idle();
     this.#slots = undefined;
   }
 

@@ -5,6 +5,7 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
+import { closingStep } from "./closed_calls.ts";
 import type { RunRecord, StoredRunRecord } from "./run_record.ts";
 import type { RunStore } from "./run_store.ts";
 
@@ -46,5 +47,9 @@ export async function prepareDeletionCommit(
   const isLastCommit = pages.every((page) => page.length < DELETIONS_PER_COMMIT);
   const runRecord = isLastCommit ? undefined : { ...stored.runRecord, deleting: true as const };
   const deletions = pages.flat().map(({ key }): KvStep => ({ key, value: null }));
-  return { steps: [...runs.replacing(stored, runRecord), ...deletions], runRecord };
+  const { remoteParent, isReleased = false } = stored.runRecord;
+  const closingSteps = isLastCommit && remoteParent !== undefined
+    ? [closingStep(runs, remoteParent, { reason: "lost", hasParentMovedOn: isReleased })]
+    : [];
+  return { steps: [...runs.replacing(stored, runRecord), ...deletions, ...closingSteps], runRecord };
 }

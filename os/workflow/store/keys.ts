@@ -12,6 +12,7 @@ export type WorkflowKeyArea =
   | "due"
   | "blocked"
   | "failed"
+  | "closed"
   | "gate"
   | "queue"
   | "indexed"

@@ -1,19 +1,24 @@
 /**
- * Notifies a parent of the end of its child. The child's last commit adds a notification to the parent's run record,
- * and the parent then reads the result from the child's journal.
+ * Notifies a parent of the end of its child. The child's last commit, or the call of a child in another service, adds a
+ * notification to the parent's run record. The parent then reads the result itself.
  *
  * @module
  */
 
+import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import type { KvStep } from "../../store/kv.ts";
 import {
   type ChildNotification,
+  isWaitingToBegin,
   type ParentRunRef,
   type RunRecord,
   type StoredRunRecord,
   wokenRunRecord,
 } from "./run_record.ts";
 import type { RunStore, WorkflowStoreCall } from "./run_store.ts";
+
+/** The number of children that fit into one journal. */
+const MAX_NOTICES = 5_000;
 
 /** Returns the steps that notify a run's parent that the run has ended. There are none if the run has no parent. */
 export async function parentNotificationSteps(
@@ -47,6 +52,37 @@ export function withNotice(
   notice: ChildNotification,
 ): readonly ChildNotification[] {
   return notices.some(({ call }) => call === notice.call) ? notices : [...notices, notice];
+}
+
+/**
+ * Adds a notification to the list, in place of an earlier one for the same call. Any caller can send the notice of a
+ * child in another service, and a false one must not hide the true one.
+ */
+export function withLatestNotice(
+  notices: readonly ChildNotification[] = [],
+  notice: ChildNotification,
+): readonly ChildNotification[] {
+  return [...notices.filter(({ call }) => call !== notice.call), notice].sort((a, b) => a.time - b.time);
+}
+
+/**
+ * Returns the record of a parent with the notice of a child in another service, or `undefined` if the parent has ended.
+ * The parent's owner drops a notice that belongs to no open call.
+ *
+ * @throws {MuonError} `resource_exhausted`, if the parent has more notices than it can have children.
+ */
+export function withRemoteNotice(
+  runRecord: RunRecord,
+  { call, time }: ChildNotification,
+  now: number,
+): RunRecord | undefined {
+  if (runRecord.ended !== undefined) return undefined;
+  const notices = withLatestNotice(runRecord.notices, { call, time: Math.min(time, now) });
+  if (notices.length > MAX_NOTICES) {
+    throw ownError("resource_exhausted", `The run has ${MAX_NOTICES} notices that it has not read`);
+  }
+  const mayWake = runRecord.state !== "blocked" && !isWaitingToBegin(runRecord);
+  return { ...mayWake ? wokenRunRecord(runRecord, now) : runRecord, notices };
 }
 
 async function readLiveParent(

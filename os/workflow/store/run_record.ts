@@ -57,6 +57,28 @@ export interface ParentRunRef {
   readonly onFault?: "block" | "fail" | undefined;
 }
 
+/** The parent run in another service that waits for a child. */
+export interface RemoteParentRef extends Pick<ParentRunRef, "workflow" | "id" | "call"> {
+  /** The name of the parent's service. */
+  readonly service: string;
+  /** The account that the parent belongs to, if its workflow has `perAccount`. */
+  readonly account?: string | undefined;
+  /** How many earlier starts of this call have been taken back, or have lost their child. */
+  readonly attempt: number;
+}
+
+/** The last call of a parent to another service that has its children. */
+export interface ServiceContact {
+  /** The name of the service. */
+  readonly service: string;
+  /** When the call ended. An operator sets it to 0, so that the next call is due. */
+  readonly time: number;
+  /** Since when the calls have failed. @default {the last call has not failed} */
+  readonly failingSince?: number | undefined;
+  /** Why the last call has failed. */
+  readonly reason?: string | undefined;
+}
+
 /** A notification that a parent should check one of its children, which has probably ended. */
 export interface ChildNotification {
   /** The tag that identifies the parent's call of the child. */
@@ -122,16 +144,26 @@ export interface RunRecord extends RunExplanation {
   readonly mebibytes?: number | undefined;
   /** The run that has started this run with `flow.call`. */
   readonly parent?: ParentRunRef | undefined;
+  /** The run of another service that has started this run. Such a run has no `parent`. */
+  readonly remoteParent?: RemoteParentRef | undefined;
+  /** Whether the `remoteParent` has stored the notice of this run's end. Until then, the run is due for that notice. */
+  readonly isParentNotified?: true | undefined;
+  /** Whether the `remoteParent` has recorded this run's result, or is gone. It is set when the deletion begins. */
+  readonly isReleased?: true | undefined;
+  /** The other services in which the run has had children since its last restart. */
+  readonly contacts?: readonly ServiceContact[] | undefined;
+  /** Whether an operator has canceled the run with `force`, so that it gives up each child that it cannot reach. */
+  readonly isForced?: true | undefined;
   /** Notifications about children that have probably ended, oldest first. */
   readonly notices?: readonly ChildNotification[] | undefined;
-  /** When the run last started, read or canceled a child. */
+  /** When the run last started, read or canceled a child in its own service. */
   readonly checked?: number | undefined;
   /** The digest of the input as it was sent, to recognize a second start. */
   readonly input: string;
   /** The unread signals, oldest first. */
   readonly inbox: readonly UnreadSignal[];
   /**
-   * When a node must next handle the run: at the expiry of its lease, at its next deadline, or for its deletion.
+   * When a node must next handle the run: at the expiry of its lease, at its next deadline, to notify its parent, or for its deletion.
    * @default {never}
    */
   readonly due?: number | undefined;
@@ -190,6 +222,8 @@ const NEW_KEYS_OFFSET = 4e15;
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
 export const MAX_TAKEOVERS = 10;
+/** How long the service of a parent has to respond to the notice of a child, in ms. */
+export const NOTICE_TIMEOUT = 2_000;
 /** The longest lease that repeated takeovers can lead to, in ms. */
 const MAX_EXTENDED_LEASE = 300_000;
 
@@ -302,8 +336,26 @@ export function endedRunRecord(
     gate: undefined,
     queued: undefined,
     notices: undefined,
+    contacts: undefined,
   };
-  return { ...runRecord, ...clearedFields, ...end, due: toDueTime(end.ended + retention) };
+  // Leave the first notice to the node that ends the run. The run becomes due only if that notice fails.
+  const delay = runRecord.remoteParent === undefined ? retention : Math.min(retention, NOTICE_TIMEOUT);
+  return { ...runRecord, ...clearedFields, ...end, due: toDueTime(end.ended + delay) };
+}
+
+/** Whether a run has ended, and has yet to tell its parent in another service. Its `due` is then not its deletion. */
+export function owesNotice({ ended, remoteParent, isParentNotified, deleting }: RunRecord): boolean {
+  return ended !== undefined && remoteParent !== undefined && !isParentNotified && !deleting;
+}
+
+/** Returns the record of an ended run whose parent no longer needs its result. */
+export function releasedRunRecord(runRecord: RunRecord): RunRecord {
+  return runRecord.remoteParent === undefined ? runRecord : { ...runRecord, isReleased: true };
+}
+
+/** Returns the field `contacts` with which a run calls the services of its children now. */
+export function dueContactsOf({ contacts }: RunRecord): RunRecord["contacts"] {
+  return contacts?.map((contact) => ({ ...contact, time: 0 }));
 }
 
 /**

@@ -8,7 +8,7 @@
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { taskLabelOf } from "../replay/tasks.ts";
 import { publicId } from "./run_id.ts";
-import type { StoredRunRecord } from "./run_record.ts";
+import { owesNotice, type StoredRunRecord } from "./run_record.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** Describes what a run has undone, as a predicate for the run. Returns `undefined` if it has undone nothing. */
@@ -35,7 +35,9 @@ export async function checkMayBeDeleted(
   now: number,
 ): Promise<void> {
   const { ended, due = Infinity } = run.runRecord;
-  const undoneWork = ended !== undefined && due <= now ? undefined : await undoneWorkOf(runs, run);
+  const undoneWork = ended !== undefined && due <= now && !owesNotice(run.runRecord)
+    ? undefined
+    : await undoneWorkOf(runs, run);
   if (undoneWork === undefined) return;
   throw ownError(
     "failed_precondition",

@@ -8,6 +8,7 @@ import { LISTED_STATES, RUN_STATES, type RunState } from "../../../os/workflow/f
 import {
   BULK_ACTIONS,
   type BulkAction,
+  FORCED_ACTIONS,
   PAGE_SIZE,
   type PauseAction,
   RUN_CHANGING_ACTIONS,
@@ -51,7 +52,10 @@ export const WORKFLOW_FLAGS = {
     type: "boolean",
     help: "With resume: the blocked step has not taken effect, so it gets a new key",
   },
-  force: { type: "boolean", help: "With delete: also a run that has undone a step" },
+  force: {
+    type: "boolean",
+    help: "With delete: also a run that has undone a step. With cancel: give up unreachable children",
+  },
   values: { type: "boolean", help: "Also show the input, outputs, signals, errors and result of a run" },
   ...OUT_FLAG,
 } as const;
@@ -119,7 +123,9 @@ export function checkFlags(
   }
   if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP_COMMAND);
   if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP_COMMAND);
-  if (flags.force && action !== "delete") throw wrongUse("Only delete has --force", HELP_COMMAND);
+  if (flags.force && !FORCED_ACTIONS.includes(action ?? "")) {
+    throw wrongUse("Only cancel and delete have --force", HELP_COMMAND);
+  }
   if (flags.values && (action !== undefined || runId === undefined)) {
     throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP_COMMAND);
   }
@@ -167,7 +173,7 @@ export function checkRemoteUserAction(
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", advice);
   }
   if (stepHadNoEffect) throw wrongUse("A step cannot get a new key here", advice);
-  if (force) throw wrongUse("A deletion cannot be forced here", advice);
+  if (force) throw wrongUse("An action cannot be forced here", advice);
   if (action === "pause" || action === "unpause") {
     throw wrongUse("A workflow cannot be paused or resumed here", advice);
   }

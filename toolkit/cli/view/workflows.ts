@@ -144,7 +144,7 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
  */
 export function retryCommandOf(
   { service: serviceName, workflow: workflowName }: WorkflowOverview,
-  { group: groupId, step: stepName, parent: parentWorkflowName, hasUndone }: FailureGroup,
+  { group: groupId, step: stepName, parent: parentWorkflowName, hasUndone, hasRemoteParent }: FailureGroup,
 ): string {
   const stepFilter = stepName === undefined ? "--state failed" : `--step=${quoteForShell(stepName)}`;
   const selectionArguments = `${serviceName} ${workflowName} ${
@@ -153,6 +153,9 @@ export function retryCommandOf(
   if (hasUndone) {
     return `muon workflows ${selectionArguments}   # they have undone steps, so only new runs help`;
   }
+  if (hasRemoteParent) {
+    return `muon workflows ${selectionArguments}   # their parents in other services get the error`;
+  }
   if (parentWorkflowName === undefined) return `muon workflows retry ${selectionArguments}`;
   return `muon workflows ${serviceName} ${parentWorkflowName} --state failed   # retry their parents`;
 }
@@ -160,11 +163,13 @@ export function retryCommandOf(
 /** Returns the command that shows a run. */
 export function showRunCommandOf(
   serviceName: string,
-  { workflow: workflowName, id: runId, account }: ChildRun,
+  { service = serviceName, workflow: workflowName, id: runId, account }: ChildRun,
 ): string {
   const idArguments = runId.startsWith("-") ? `-- ${quoteForShell(runId)}` : quoteForShell(runId);
   const accountFlag = account === undefined ? "" : `--account=${quoteForShell(account)} `;
-  return `muon workflows show ${serviceName} ${workflowName} ${accountFlag}${idArguments}`;
+  return `muon workflows show ${quoteForShell(service)} ${
+    quoteForShell(workflowName)
+  } ${accountFlag}${idArguments}`;
 }
 
 /** Formats the recorded values of a run, such as its input and outputs. */
@@ -320,7 +325,7 @@ function taskResultText(task: TimedTask): string {
 function awaitedText({ signals: signalNames, child: childRun, until: waitEndsAt }: OpenTask): string {
   const awaitedDescription = childRun === undefined
     ? signalNames?.join(" or ")
-    : `its child in ${childRun.workflow}`;
+    : `its child in ${[childRun.service, childRun.workflow].filter(Boolean).join(" ")}`;
   return [awaitedDescription && `for ${awaitedDescription}`, waitEndsAt && `until ${dateText(waitEndsAt)}`]
     .filter(
       Boolean,

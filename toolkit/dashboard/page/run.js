@@ -27,8 +27,9 @@ export function workflowLinkOf(...segments) {
  * @param {string} service
  * @param {ChildRun} run
  */
-function runLink(service, { workflow, id, account }) {
-  return html`<a href=${workflowLinkOf(service, workflow, id, account)}>${workflow} ${id}</a>`;
+function runLink(service, { service: otherService, workflow, id, account }) {
+  const label = [otherService, workflow, id].filter(Boolean).join(" ");
+  return html`<a href=${workflowLinkOf(otherService ?? service, workflow, id, account)}>${label}</a>`;
 }
 
 /** @param {{ state: string, queued?: boolean }} run */
@@ -130,7 +131,8 @@ function runSummaryOf(run, service) {
     Reason: reason,
     Progress: "progress" in run && html`<code>${JSON.stringify(run.progress)}</code>`,
     Retry: state === "failed" &&
-      (run.hasUndone ? "Not possible: it has undone a step" : run.parent && "Only through its parent"),
+      (run.hasUndone ? "Not possible: it has undone a step" : run.parent &&
+        (run.parent.service ? "Not possible: its parent gets the error" : "Only through its parent")),
     Account: run.account,
     Parent: run.parent && runLink(service, run.parent),
     Started: formatDateTime(started),

@@ -122,7 +122,17 @@ function workflowRow(overview, isChosen) {
 function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter) {
   const unlistedCount = failures.reduce((sum, { count }) => sum - count, failed);
   const renderGroupRow = (
-    /** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent, hasUndone },
+    /** @type {FailureGroup} */ {
+      group,
+      step,
+      error,
+      count,
+      latest,
+      isFault,
+      parent,
+      hasUndone,
+      hasRemoteParent,
+    },
   ) => {
     /** @type {Filters} */
     const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
@@ -138,6 +148,8 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
           <${ActionButton} action=${() => applyFilter(filter)}>List<//>
           ${hasUndone
             ? html`<small>Undone, so they cannot be retried</small>`
+            : hasRemoteParent
+            ? html`<small>Their parents in other services get the error</small>`
             : parent === undefined
             ? html`<${ActionButton} action=${() => applyFilter(filter, "retry")}>Retry…<//>`
             : html`<a href=${workflowLinkOf(service, parent)}>Retry their parents</a>`}
