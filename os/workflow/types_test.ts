@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import {
   type Context,
+  contract,
   createService,
   type Input,
   Method,
@@ -226,6 +227,34 @@ export async function updatesHaveTheTypesOfTheRun(
   await page.fulfilSend({ id: "1", signal: "delivered" });
   // @ts-expect-error The input is missing.
   await page.fulfilStart({ id: "1" });
+}
+
+const Labels = contract("labels", {}, { workflows: { print: { input: z.string(), output: z.date() } } });
+
+export async function childrenInOtherServicesAreChecked(flow: Flow, ctx: Context) {
+  const { fulfil, tidy } = workflows<Orders>(flow, "orders");
+  (await flow.call("order", fulfil, { item: "tea" }, {
+    id: "1",
+    account: "ada",
+    undo: (_, by) => by?.toUpperCase(),
+  })) satisfies string;
+  await flow.call("without input", tidy);
+  (await flow.call("restarts", workflows<Parents>(flow, "parents").count, 1)) satisfies string;
+  (await flow.call("contract", workflows(flow, Labels).print, "a")) satisfies Date;
+  // @ts-expect-error The input does not fit the contract.
+  await flow.call("wrong", workflows(flow, Labels).print, 1);
+  // @ts-expect-error The input does not fit.
+  await flow.call("wrong", fulfil, { item: 1 });
+  // @ts-expect-error The input is missing.
+  await flow.call("missing", fulfil);
+  // @ts-expect-error The output is a text.
+  (await flow.call("output", fulfil, { item: "tea" })).toFixed();
+  // @ts-expect-error A method is no workflow.
+  workflows<Orders>(flow, "orders").ping;
+  // @ts-expect-error Only a step may use a run.
+  fulfil("1");
+  // @ts-expect-error A child needs the workflows of the flow.
+  await flow.call("of a context", workflows<Orders>(ctx, "orders").fulfil, "1");
 }
 
 export const limitByPlan = Workflow({
