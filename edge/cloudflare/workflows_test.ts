@@ -72,6 +72,71 @@ test("runs restart, wake their children, are woken by them, and cancel them", as
   assert.doesNotMatch(worker.output(), / error | warn /);
 });
 
+test("a parent and its child in another service work, or say which binding is missing", async () => {
+  const state = await mkdtemp(join(tmpdir(), "muon-journeys-"));
+  await using _removal = { [Symbol.asyncDispose]: () => rm(state, { recursive: true, force: true }) };
+  const token = "the token of the operator";
+  const bindingTo = (worker) => ({ type: "worker", worker, exportName: "internal" });
+  const workerOf = (name, file, env) => ({
+    name,
+    main: `tests/fixtures/cloudflare/${file}.ts`,
+    ...OBJECTS,
+    ...queues(name),
+    variables: { MUON_OPERATOR_TOKEN: token },
+    env,
+  });
+  const ask = async ({ url }, query, method = "GET") => {
+    const how = { method, headers: { authorization: `Bearer ${token}` } };
+    return await (await fetch(`${url}/.muon/workflows?service=agency&workflow=journey&${query}`, how)).json();
+  };
+  const blockedReasonOf = async (workers, id) => {
+    await until(async () => (await ask(workers, `id=${id}`)).state === "blocked", { state: workers.output });
+    return (await ask(workers, `id=${id}`)).reason;
+  };
+  {
+    await using workers = await startWorkers([
+      workerOf("agency", "journeys", {
+        MUON_SERVICE_FAR: bindingTo("far"),
+        MUON_SERVICE_MUTE: bindingTo("mute"),
+      }),
+      workerOf("far", "airlines", { MUON_SERVICE_AGENCY: bindingTo("agency") }),
+      workerOf("mute", "airlines"),
+    ], state);
+    for (const airline of ["near", "far"]) {
+      await call(workers, `PUT /journeys/${airline}`, { airline, ms: 300 });
+      await workers.printed(new RegExp(`STEP ${airline} book seat`));
+      assert.equal(
+        await call(workers, `GET /journeys/${airline}`),
+        `200 {"state":"done","output":"${airline}"}`,
+      );
+
+      const id = `canceled-${airline}`;
+      await call(workers, `PUT /journeys/${id}`, { airline, ms: 600_000 });
+      await workers.printed(new RegExp(`STEP ${id} book seat`));
+      await call(workers, `DELETE /journeys/${id}`);
+      await workers.printed(new RegExp(`STEP ${id} refund seat[^]*STEP ${id} refund hotel`));
+    }
+    await call(workers, "PUT /journeys/stranded", { airline: "far", ms: 600_000 });
+    await until(async () => (await ask(workers, "id=stranded")).state === "waiting");
+    assert.doesNotMatch(workers.output(), / error | warn /);
+
+    await call(workers, "PUT /journeys/mute", { airline: "mute", ms: 300 });
+    await workers.printed(/cannot tell the parent .*MUON_SERVICE_AGENCY/);
+    assert.equal((await ask(workers, "id=mute")).state, "waiting");
+  }
+  await using alone = await startWorkers([workerOf("agency", "journeys")], state);
+  await call(alone, "PUT /journeys/unbound", { airline: "far", ms: 0 });
+  assert.match(
+    await blockedReasonOf(alone, "unbound"),
+    /^Cannot begin .* Add to wrangler.jsonc: .*MUON_SERVICE_FAR/,
+  );
+  await call(alone, "DELETE /journeys/stranded");
+  assert.match(await blockedReasonOf(alone, "stranded"), /^Cannot cancel .*MUON_SERVICE_FAR.* --force$/);
+  await ask(alone, "id=stranded&action=cancel&force=true", "POST");
+  await alone.printed(/STEP stranded refund hotel/);
+  assert.match(await call(alone, "GET /journeys/stranded"), /was canceled/);
+});
+
 test("an operator with the token sees, exports, cancels and deletes the runs of a Worker", async () => {
   const token = "the token of the operator";
   await using worker = await startWorkers([{ ...TRIALS, variables: { MUON_OPERATOR_TOKEN: token } }]);

@@ -132,6 +132,7 @@ export class EdgeCore {
       log,
     });
     const invocationOf = ({ peer }: Context): EdgeInvocation => this.#invocationsByPeer.get(peer)!;
+    const keepOpen = keepMeshOpenInterceptor(invocationOf);
     const debugOptions = {
       node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
       started: clock.wall(),
@@ -141,9 +142,10 @@ export class EdgeCore {
       deaf: () => this.#systemClient?.registration?.subscriptionProblemsByService ?? {},
       registryAway: () => this.#systemClient?.registry?.away ?? 0,
       interceptors: options.interceptors,
+      keepOpen,
     };
     this.#outgoing = outgoingOf(invocationOf);
-    const interceptors = [keepMeshOpenInterceptor(invocationOf), ...options.interceptors ?? []];
+    const interceptors = [keepOpen, ...options.interceptors ?? []];
     this.#server = createServer({
       clock,
       entropy,

@@ -23,6 +23,7 @@ import type { ExplainRequest, Recent, RecentRequest } from "../base/model/span.t
 import { LATENCY_BUCKETS } from "../base/util/latency.ts";
 import { describeService } from "./internal/describe_service.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./internal/table.ts";
+import type { Handler, Interceptor } from "../base/model/interceptor.ts";
 import type { Intercepted } from "./internal/interceptor_needs.ts";
 
 export type { EndpointDescription } from "../base/schema/description.ts";
@@ -70,6 +71,8 @@ export interface DebugInfo {
   site?(service: ServiceEntry): SiteReport | undefined;
   /** The interceptors of the whole process. @default {none} */
   readonly interceptors?: Intercepted["interceptors"];
+  /** Keeps the resources that a `Debug` endpoint uses open until it has ended. @default {they live as long as the process} */
+  readonly keepOpen?: Interceptor;
   /** Returns the routes of `service.app`, as `GET /path`. @default {there are none} */
   routes?(): readonly string[];
   /** What only some callers may see. @default {nothing is recorded} */
@@ -344,6 +347,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   };
   for (const [member, respond] of Object.entries(responses)) {
     const name = `${RESERVED_HANDLER}.${member}`;
+    const handle: Handler = ({ input, context }) => respond(input, context!);
     yield [name, {
       definition: {
         name,
@@ -352,7 +356,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
         idempotent: member !== "RunJob",
       },
       service: service.definition,
-      handle: ({ input, context }) => respond(input, context!),
+      handle: info.keepOpen?.(handle) ?? handle,
       stats: new EndpointStats(),
       internal: true,
     }];
