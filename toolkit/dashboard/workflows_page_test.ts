@@ -17,6 +17,7 @@ import { FailingOrders, startOrders } from "../../tests/support/failing_orders.t
 import { Parcels, startParcels } from "../../tests/support/parcels.ts";
 import { serverOrSkip } from "../../tests/support/server.ts";
 import { startWeb } from "../../tests/support/shop.ts";
+import { AS_ADA, Flights, startTrips, Trips } from "../../tests/support/trips.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -271,6 +272,51 @@ function testPage(kv) {
 
   // One store is enough: the page does the same on each.
   if (kv === "memory:") {
+    test("leads by keyboard to a child in another service and back, and offers only what can help", async () => {
+      const pressByKeyboard = async (text) => {
+        await shows(text);
+        for (let tabs = 0; await page.evaluate(() => document.activeElement.innerText) !== text; tabs++) {
+          assert.ok(tabs < 60, `Tab reaches ${text}`);
+          await page.keyboard.press("Tab");
+        }
+        await page.keyboard.press("Enter");
+      };
+      const flights = await serve(Flights);
+      await using trips = await serve(Trips);
+      await startTrips(trips);
+      await open("/trips/book/rome/ada");
+      await pressByKeyboard("flights journey rome");
+      await shows("Parent");
+      assert.match(page.url(), /\/flights\/journey\/rome\/ada$/);
+      await pressByKeyboard("trips book rome");
+      await shows("waits for its child");
+      assert.match(page.url(), /\/trips\/book\/rome\/ada$/);
+
+      for (
+        const [path, text] of [
+          ["/flights/journey", "Their parents in other services get the error"],
+          ["/flights/journey/atlantis/ada", "Not possible: its parent gets the error"],
+          ["/trips/book", "Their children in other services have ended, so they cannot be retried"],
+          ["/trips/book/atlantis/ada", "Not possible: its child in another service has failed"],
+        ]
+      ) {
+        await open(path);
+        await shows(text);
+        assert.equal(await page.$('xpath///button[starts-with(., "Retry")]'), null, path);
+      }
+
+      await flights.stop();
+      await workflows(trips, "trips").book("lima").start("Lima", AS_ADA);
+      await open("/trips/book");
+      await shows('Cannot begin the call "flight" in flights');
+      await open("/trips/book/lima/ada");
+      await shows("Reason");
+      assert.equal(await page.$(".time-line a"), null, "no child has been started");
+      await pressByKeyboard("Resume");
+      await using _flights = await serve(Flights);
+      await shows("flights journey lima");
+    });
+
     test("pauses a workflow, shows a queued run with its progress, and resumes the workflow", async () => {
       @Service("videos")
       class Videos {

@@ -39,8 +39,8 @@ export interface BulkChangeOptions {
 export class BulkChange {
   readonly action: BulkAction;
   readonly noEffect: true | undefined;
+  readonly force: true | undefined;
   readonly criteria: RunCriteria;
-  readonly #force: true | undefined;
   readonly #line: CommandLine;
   readonly #nodes: WorkflowOperatorClient;
   readonly #signal: AbortSignal;
@@ -52,7 +52,7 @@ export class BulkChange {
   ) {
     this.action = action;
     this.noEffect = noEffect;
-    this.#force = force;
+    this.force = force;
     this.#line = line;
     this.#nodes = new WorkflowOperatorClient(line, signal);
     // Always send `olderThan` with `delete`. A node that cannot delete in bulk does not know this field and refuses the
@@ -74,7 +74,7 @@ export class BulkChange {
         ...this.criteria,
         action: "select",
         for: this.action,
-        ...this.action === "cancel" && { force: this.#force },
+        ...this.action === "cancel" && { force: this.force },
         after: afterCursor,
       });
       runs.push(...page.runs);
@@ -96,7 +96,7 @@ export class BulkChange {
         ...this.criteria,
         action: this.action,
         noEffect: this.noEffect,
-        force: this.#force,
+        force: this.force,
         runs,
       }) as unknown as BulkOutcome;
       outcome = sumOfOutcomes([outcome, batchOutcome]);

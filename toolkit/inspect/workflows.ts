@@ -78,7 +78,12 @@ export class WorkflowOperatorClient {
    * @throws {CommandError} If the service has no workflow with that name.
    */
   async findWorkflow(records: readonly ServiceRecord[], workflow: string): Promise<DeployedWorkflow> {
-    const target = (await this.#findWorkflows(records)).find((candidate) => candidate.workflow === workflow);
+    const workflows = await this.#findWorkflows(records);
+    // Also accept the name of the method, because a parent knows only that until its child's service has responded.
+    const storedName = records.flatMap(({ endpoints }) => endpoints)
+      .find(({ metadata }) => metadata.member === `${workflow}Start`)?.metadata[WORKFLOW];
+    const target = workflows.find((candidate) => candidate.workflow === workflow) ??
+      workflows.find((candidate) => candidate.workflow === storedName);
     if (target !== undefined) return target;
     throw new CommandError(`${records[0]!.name} has no workflow ${workflow}`, { next: "muon workflows" });
   }

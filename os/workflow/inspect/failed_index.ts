@@ -131,5 +131,6 @@ function singleRunGroupOf(storedRun: StoredRunRecord, recentFrom: number): Failu
     ...storedRun.runRecord.hasUndone && { hasUndone: true },
     ...storedRun.runRecord.parent && { parent: storedRun.runRecord.parent.workflow },
     ...storedRun.runRecord.remoteParent && { hasRemoteParent: true },
+    ...storedRun.runRecord.hasFailedRemoteChild && { hasFailedRemoteChild: true },
   };
 }

@@ -91,11 +91,12 @@ function topGroupsOf(groups: readonly FailureGroup[]): FailureGroup[] {
 }
 
 function sumGroups(groups: readonly FailureGroup[]): FailureGroup {
-  return groups.reduce((sum, { count, recent, latest, isFault, parent, hasUndone, hasRemoteParent }) => ({
+  return groups.reduce((sum, { count, recent, latest, isFault, parent, ...group }) => ({
     ...sum,
     ...sum.parent !== parent && { parent: undefined },
-    ...sum.hasUndone && !hasUndone && { hasUndone: undefined },
-    ...sum.hasRemoteParent && !hasRemoteParent && { hasRemoteParent: undefined },
+    ...sum.hasUndone && !group.hasUndone && { hasUndone: undefined },
+    ...sum.hasRemoteParent && !group.hasRemoteParent && { hasRemoteParent: undefined },
+    ...sum.hasFailedRemoteChild && !group.hasFailedRemoteChild && { hasFailedRemoteChild: undefined },
     count: sum.count + count,
     recent: sum.recent + recent,
     latest: Math.max(sum.latest, latest),

@@ -177,6 +177,8 @@ export interface FailureGroup {
   readonly parent?: string | undefined;
   /** Whether all these runs are children of runs in other services, so that they cannot be retried. @default {false} */
   readonly hasRemoteParent?: true | undefined;
+  /** Whether each of these runs has a failed or canceled child in another service, so that none can be retried. @default {false} */
+  readonly hasFailedRemoteChild?: true | undefined;
   /** Whether all these runs have undone a step, so that they cannot be retried. @default {false} */
   readonly hasUndone?: true | undefined;
   /** Whether the error is a bug or an outage, rather than a deliberate error such as `not_found`. */
@@ -287,6 +289,8 @@ export interface RunDetails
   readonly takesNoEffect?: true | undefined;
   /** Whether the run has failed after it had undone a step, so that it cannot be retried. @default {false} */
   readonly hasUndone?: true | undefined;
+  /** Whether the run has failed, and cannot be retried because of a child in another service. @default {false} */
+  readonly hasFailedRemoteChild?: true | undefined;
   /** The run that started this run with `flow.call`. It has `account` if the parent belongs to an account. */
   readonly parent?: ChildRun | undefined;
   /** The id of the run's trace. */

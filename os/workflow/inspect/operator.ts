@@ -190,6 +190,7 @@ async function detailsOf(
     due: runRecord.owner === undefined && !owesNotice(runRecord) ? runRecord.due : undefined,
     ...stepAwaitingOperator(runRecord, journalEntries) && { takesNoEffect: true },
     ...runRecord.hasUndone && { hasUndone: true },
+    ...runRecord.hasFailedRemoteChild && { hasFailedRemoteChild: true },
     parent: parentOf(runRecord),
     trace: start?.kind === "start" ? traceIdOf(new Map(start.metadata).get(TRACEPARENT)) : undefined,
     tasks,

@@ -33,7 +33,8 @@ export function timeLineOf(
       );
     } else {
       for (const [key, task] of tasksByKey) {
-        if (task.outcome !== "open") continue;
+        // Keep a call open while the run undoes, because the run waits for the end of the child.
+        if (task.outcome !== "open" || journalEntry.kind === "undo" && task.child !== undefined) continue;
         tasksByKey.set(key, { ...task, outcome: "dropped", ended: journalEntry.time, until: undefined });
       }
     }
@@ -91,7 +92,9 @@ function applyJournalEntry(previous: TimedTask | undefined, journalEntry: Journa
       reason: journalEntry.reason,
     }
     : { failures, failedAt, reason: journalEntry.reason ?? reason };
-  const child = journalEntry.child ?? previous?.child;
+  // Forget a child in another service whose start was taken back or refused, because its id names no run, or another one.
+  const isChildless = previous?.child?.service !== undefined && (kind === "retry" || kind === "error");
+  const child = journalEntry.child ?? (isChildless ? undefined : previous?.child);
   const task = { type, name, began, ...failureFields, ...child && { child } };
   if (kind !== "ok" && kind !== "error") return { ...task, outcome: "open", until };
   if (kind === "error") return { ...task, outcome: "failed", ended: time };

@@ -114,6 +114,11 @@ export class Replay {
   undoStartEntry: JournalRunEntry | undefined;
   /** Whether the run, or a child that has ended with it, has called an undo. The run then cannot be retried. */
   hasUndone = false;
+  /**
+   * Whether the error of a child in another service was the last result that the method got, or has come since the method
+   * ended. If the run fails, it then cannot be retried.
+   */
+  hasFailedRemoteChild = false;
   /** Why the stored run is damaged, or does not match the code. In that case, not even the run's undos are known. */
   mismatchReason: string | undefined;
   /**
@@ -255,7 +260,10 @@ export class Replay {
     if (this.outcome?.as === "failed" && journalEntry.kind === "error") {
       this.lateErrors.push({ error: decodeError(journalEntry.value!), task });
     }
-    if (this.outcome !== undefined || this.undoStartEntry !== undefined) return undefined;
+    const hasMethodEnded = this.outcome !== undefined || this.undoStartEntry !== undefined;
+    this.hasFailedRemoteChild = hasMethodEnded && this.hasFailedRemoteChild ||
+      journalEntry.kind === "error" && journalEntry.child?.service !== undefined;
+    if (hasMethodEnded) return undefined;
     if (journalEntry.kind === "error") {
       const error = decodeError(journalEntry.value!);
       this.#failedTasks.set(error, task);

@@ -429,7 +429,7 @@ function restart(
 }
 
 function decideEnd(
-  { replay: { hasUndone }, runRecord, size, retention, now }: RunSituation,
+  { replay: { hasUndone, hasFailedRemoteChild }, runRecord, size, retention, now }: RunSituation,
   state: RunState,
   { value, reason, reasonFields }: RunEndFields,
 ): Decision {
@@ -445,6 +445,7 @@ function decideEnd(
         retention,
       }),
       ...hasUndone && { hasUndone },
+      ...state === "failed" && hasFailedRemoteChild && { hasFailedRemoteChild },
     },
   };
 }

@@ -200,6 +200,8 @@ export interface RunRecord extends RunExplanation {
    * @default {it has not, or the record is from before 0.1.0}
    */
   readonly hasUndone?: true;
+  /** Whether the run has failed, and `retry` refuses it because a child in another service has failed or was canceled. */
+  readonly hasFailedRemoteChild?: true;
   /** Whether the deletion of the run has begun. For callers, the run no longer exists. */
   readonly deleting?: true;
 }

@@ -9,6 +9,7 @@ import { workflows } from "../../../os/mod.ts";
 import { Clubs, startClubs } from "../clubs.ts";
 import { FailingOrders, startOrders } from "../failing_orders.ts";
 import { Parcels, startParcels } from "../parcels.ts";
+import { AS_ADA, Flights, startTrips, Trips } from "../trips.ts";
 import { shopWith } from "../worlds/workflow_world.ts";
 import type { Run } from "./run.ts";
 
@@ -33,6 +34,29 @@ export const WORKFLOW_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>
   },
   async "accounts have runs"({ shop }) {
     await startClubs(await shop.start((one) => one.handle(Clubs), { id: "clubs", log: SILENT }));
+    await shop.clock.advance(1_000);
+  },
+  async "trips have flights"({ shop }) {
+    const [trips, flights] = await Array.fromAsync(
+      [Trips, Flights],
+      (Class) => shop.start((one) => one.handle(Class), { id: Class.name, log: SILENT }),
+    );
+    await startTrips(trips!);
+    await shop.clock.advance(1_000);
+    return flights;
+  },
+  async "the airline has gone"(run) {
+    const { shop } = run;
+    await shop.stop(await WORKFLOW_SITUATIONS["trips have flights"]!(run) as AsyncDisposable);
+    const { book } = workflows<Trips>(await shop.connect(), "trips");
+    await Promise.all([
+      book("rome").cancel(AS_ADA),
+      book("lima").start("Lima", AS_ADA),
+      shop.clock.advance(5_000),
+    ]);
+  },
+  async "the trip is given up"({ shop }) {
+    await shop.muon("workflows cancel trips book rome --force");
     await shop.clock.advance(1_000);
   },
   async "parcels are shipped"({ shop }) {

@@ -9,6 +9,7 @@ import { sleep } from "../../../plugin.ts";
 import { UNLISTED } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
+import { Flights } from "../../../tests/support/trips.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
 import { MINUTE, shopWith } from "../../../tests/support/worlds/workflow_world.ts";
 import { COMMAND_PATH } from "../proxy.ts";
@@ -456,4 +457,30 @@ test("get, call, types and openapi treat the operations of a workflow as methods
   assert.equal((await cluster.muon('call shop orderStart id=1 input={"cents":5}')).err, "");
   assert.equal((await cluster.muon("call shop orderSend id=1 signal=a data:=5")).err, "");
   assert.deepEqual((await json(cluster, "call shop orderStatus id=1")).unread, ["a"]);
+});
+
+test("retry is suggested for a parent unless it is refused because of a child in another service", async () => {
+  await using cluster = new VirtualCluster();
+  const fail = (what) => assert.fail(new MuonError("not_found", what));
+  const Shop = shopWith(async (_, flow) => {
+    const fly = (city) => flow.call("flight", workflows(flow, "flights").fly, city, { account: "ada" });
+    if (flow.id === "cancels") {
+      await Promise.all([
+        fly("Rome"),
+        flow.sleep("pause", 100).then(() => fail("late")),
+      ]);
+    }
+    await fly("Atlantis").catch(() => flow.id === "replaces" && fail("no flight"));
+    await flow.step("train", () => fail("no train"));
+  });
+  await cluster.start((one) => one.handle(Flights), { log: SILENT });
+  const service = await cluster.start((one) => one.handle(Shop), { log: SILENT });
+  for (const id of ["cancels", "replaces", "handles"]) await workflows(service, "shop").order(id).start();
+  await cluster.clock.advance(1_000);
+  const { out } = await cluster.muon("workflows shop");
+  assert.deepEqual(Array.from(out.matchAll(/\] (.*)\n.*muon workflows retry/g), ([, error]) => error), [
+    "no train",
+  ]);
+  const retry = async (id) => (await cluster.muon(`workflows retry shop order ${id}`)).code;
+  assert.deepEqual([await retry("cancels"), await retry("replaces"), await retry("handles")], [1, 1, 0]);
 });

@@ -80,14 +80,14 @@ export async function changeManyRuns(
 
 async function confirmBulkChange(
   io: Io,
-  { action, noEffect: repeatsWithNewKeys, criteria: { olderThan } }: BulkChange,
+  { action, noEffect: repeatsWithNewKeys, force, criteria: { olderThan } }: BulkChange,
   { runs, now }: { readonly runs: readonly SelectedRun[]; readonly now: number },
 ): Promise<void> {
   const begunCount = runs.filter(({ hasBegun }) => hasBegun).length;
   const effectText = action === "cancel"
     ? ` and undo their steps${
       begunCount === 0 ? "" : ` (${begunCount} ${begunCount === 1 ? "has" : "have"} begun)`
-    }`
+    }${force ? ", and give up the children that they cannot reach" : ""}`
     : action === "delete"
     ? " for good"
     : repeatsWithNewKeys

@@ -144,16 +144,19 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
  */
 export function retryCommandOf(
   { service: serviceName, workflow: workflowName }: WorkflowOverview,
-  { group: groupId, step: stepName, parent: parentWorkflowName, hasUndone, hasRemoteParent }: FailureGroup,
+  { group: groupId, step: stepName, parent: parentWorkflowName, ...group }: FailureGroup,
 ): string {
   const stepFilter = stepName === undefined ? "--state failed" : `--step=${quoteForShell(stepName)}`;
   const selectionArguments = `${serviceName} ${workflowName} ${
     groupId === undefined ? stepFilter : `--group ${groupId}`
   }`;
-  if (hasUndone) {
+  if (group.hasUndone) {
     return `muon workflows ${selectionArguments}   # they have undone steps, so only new runs help`;
   }
-  if (hasRemoteParent) {
+  if (group.hasFailedRemoteChild) {
+    return `muon workflows ${selectionArguments}   # their children in other services have ended, so only new runs help`;
+  }
+  if (group.hasRemoteParent) {
     return `muon workflows ${selectionArguments}   # their parents in other services get the error`;
   }
   if (parentWorkflowName === undefined) return `muon workflows retry ${selectionArguments}`;

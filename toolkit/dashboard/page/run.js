@@ -81,9 +81,12 @@ export function Run({ names }) {
   const isPossible = {
     cancel: run !== undefined && run.ended === undefined && !run.canceled,
     resume: run?.state === "blocked" ||
-      run?.open.some(({ type, until = 0 }) => (type === "step" || type === "undo") && until > run.now),
+      run?.open.some(({ type, until = 0 }) =>
+        // A run with an open call has a reason while the service of the child is down.
+        type === "call" ? run.reason !== undefined : (type === "step" || type === "undo") && until > run.now
+      ),
     noEffect: run?.takesNoEffect,
-    retry: run?.state === "failed" && !run.hasUndone && !run.parent,
+    retry: run?.state === "failed" && !retryObstacleOf(run),
   };
   const problem = error ?? refusalMessage;
   return html`
@@ -130,9 +133,7 @@ function runSummaryOf(run, service) {
   const facts = Object.entries({
     Reason: reason,
     Progress: "progress" in run && html`<code>${JSON.stringify(run.progress)}</code>`,
-    Retry: state === "failed" &&
-      (run.hasUndone ? "Not possible: it has undone a step" : run.parent &&
-        (run.parent.service ? "Not possible: its parent gets the error" : "Only through its parent")),
+    Retry: state === "failed" && retryObstacleOf(run),
     Account: run.account,
     Parent: run.parent && runLink(service, run.parent),
     Started: formatDateTime(started),
@@ -152,6 +153,17 @@ function runSummaryOf(run, service) {
     `
   );
   return html`<dl>${facts}</dl>`;
+}
+
+/**
+ * Says why a failed run cannot be retried, if that is so.
+ *
+ * @param {RunDetails} run
+ */
+function retryObstacleOf({ hasUndone, hasFailedRemoteChild, parent }) {
+  if (hasUndone) return "Not possible: it has undone a step";
+  if (hasFailedRemoteChild) return "Not possible: its child in another service has failed or was canceled";
+  return parent && (parent.service ? "Not possible: its parent gets the error" : "Only through its parent");
 }
 
 /**

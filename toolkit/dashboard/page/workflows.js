@@ -121,19 +121,9 @@ function workflowRow(overview, isChosen) {
  */
 function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter) {
   const unlistedCount = failures.reduce((sum, { count }) => sum - count, failed);
-  const renderGroupRow = (
-    /** @type {FailureGroup} */ {
-      group,
-      step,
-      error,
-      count,
-      latest,
-      isFault,
-      parent,
-      hasUndone,
-      hasRemoteParent,
-    },
-  ) => {
+  const renderGroupRow = (/** @type {FailureGroup} */ failureGroup) => {
+    const { group, step, error, count, latest, isFault, parent } = failureGroup;
+    const obstacle = retryObstacleOf(failureGroup);
     /** @type {Filters} */
     const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
     return html`
@@ -146,10 +136,8 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
           )}</small></p>
         <div class="actions">
           <${ActionButton} action=${() => applyFilter(filter)}>List<//>
-          ${hasUndone
-            ? html`<small>Undone, so they cannot be retried</small>`
-            : hasRemoteParent
-            ? html`<small>Their parents in other services get the error</small>`
+          ${obstacle
+            ? html`<small>${obstacle}</small>`
             : parent === undefined
             ? html`<${ActionButton} action=${() => applyFilter(filter, "retry")}>Retry…<//>`
             : html`<a href=${workflowLinkOf(service, parent)}>Retry their parents</a>`}
@@ -296,4 +284,15 @@ function Runs({ overview, recount }) {
       <${Pager} name="after" label="Further runs" next=${next} />
     </section>
   `;
+}
+
+/**
+ * Says why no run of a group can be retried, if that is so.
+ *
+ * @param {FailureGroup} group
+ */
+function retryObstacleOf({ hasUndone, hasFailedRemoteChild, hasRemoteParent }) {
+  if (hasUndone) return "Undone, so they cannot be retried";
+  if (hasFailedRemoteChild) return "Their children in other services have ended, so they cannot be retried";
+  return hasRemoteParent && "Their parents in other services get the error";
 }
