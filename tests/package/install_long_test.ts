@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { dockerFilesOf } from "../../toolkit/cli/internal/project_image.ts";
 import { projectSourcesOf } from "../../toolkit/cli/internal/project_sources.ts";
+import { VERSION } from "../../toolkit/cli/version.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { buildImage } from "../support/dockerfiles.ts";
@@ -46,10 +47,8 @@ test(
     await using project = await Project.of("greeter");
     const install = `npm install -g git+file://${await repository()} --prefix`;
     assert.match(await project.sh(`! ${install} ../refused 2>&1`), /add --install-links/);
-    assert.match(
-      await project.sh(`${install} ../global --install-links && ../global/bin/muon version`),
-      /0\.1\.0/,
-    );
+    const output = await project.sh(`${install} ../global --install-links && ../global/bin/muon version`);
+    assert.equal(output.trim().split("\n").at(-1), VERSION);
   },
 );
 
