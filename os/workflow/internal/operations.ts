@@ -26,6 +26,7 @@ import type { WorkflowOperation } from "../options.ts";
 import { type EngineDependencies, wakeParent } from "./dependencies.ts";
 import { serveParent } from "../remote/child_operations.ts";
 import type { ChildNotice, NoticeResponse, ParentOperation, ParentRequest } from "../remote/messages.ts";
+import { NoticeBatches } from "../remote/notice_batches.ts";
 import { decode, encode, encodeValue } from "../replay/journal_entries.ts";
 import { waitForRunResult } from "./result.ts";
 import { withNewKey } from "../retry/new_key.ts";
@@ -45,7 +46,7 @@ import {
   type StoredSignal,
   wokenRunRecord,
 } from "../store/run_record.ts";
-import { parentNotificationSteps, withRemoteNotice } from "../store/notices.ts";
+import { parentNotificationSteps, withRemoteNotices } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { checkMayBeDeleted } from "../store/undone_runs.ts";
 import type { WorkflowStoreCall } from "../store/run_store.ts";
@@ -82,6 +83,7 @@ export class WorkflowOperations {
   readonly #dependencies: EngineDependencies;
   readonly #worker: WorkflowWorker;
   readonly #starter: RunStarter;
+  readonly #noticeBatches = new NoticeBatches();
 
   constructor(dependencies: EngineDependencies, worker: WorkflowWorker) {
     this.#dependencies = dependencies;
@@ -171,19 +173,21 @@ export class WorkflowOperations {
    * child's result.
    */
   async takeNotice({ id, call: tag, ended }: ChildNotice, call: WorkflowStoreCall): Promise<NoticeResponse> {
-    let isAwaited = false;
-    const updatedRun = await this.#updateRunRecord(id, call, (storedRecord, now) => {
-      const runRecord = ended === undefined
-        ? undefined
-        : withRemoteNotice(storedRecord, { call: tag, time: ended }, now);
-      isAwaited = (runRecord ?? storedRecord).notices?.some((notice) => notice.call === tag) === true;
-      return runRecord && { runRecord };
-    }).catch((error): undefined => {
-      if (MuonError.from(error).status !== "not_found") throw error;
-      isAwaited = false;
+    const { runs, owners } = this.#dependencies;
+    if (ended === undefined) {
+      const { notices = [] } = (await runs.read(id, call))?.runRecord ?? {};
+      return { isAwaited: notices.some((notice) => notice.call === tag) };
+    }
+    return await this.#noticeBatches.add(id, { call: tag, time: ended }, async (takeNotices) => {
+      const updatedRun = await this.#updateRunRecord(id, call, (storedRecord, now) => {
+        const runRecord = withRemoteNotices(storedRecord, takeNotices(), now);
+        return runRecord && { runRecord };
+      }).catch((error): undefined => {
+        if (MuonError.from(error).status !== "not_found") throw error;
+      });
+      if (updatedRun !== undefined) void owners.notify(updatedRun);
+      return { isAwaited: updatedRun !== undefined };
     });
-    if (updatedRun !== undefined) void this.#dependencies.owners.notify(updatedRun);
-    return { isAwaited };
   }
 
   /**

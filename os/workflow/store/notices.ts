@@ -66,18 +66,22 @@ export function withLatestNotice(
 }
 
 /**
- * Returns the record of a parent with the notice of a child in another service, or `undefined` if the parent has ended.
+ * Returns the record of a parent with the notices of children in other services, or `undefined` if the parent has ended.
  * The parent's owner drops a notice that belongs to no open call.
  *
  * @throws {MuonError} `resource_exhausted`, if the parent has more notices than it can have children.
  */
-export function withRemoteNotice(
+export function withRemoteNotices(
   runRecord: RunRecord,
-  { call, time }: ChildNotification,
+  newNotices: readonly ChildNotification[],
   now: number,
 ): RunRecord | undefined {
   if (runRecord.ended !== undefined) return undefined;
-  const notices = withLatestNotice(runRecord.notices, { call, time: Math.min(time, now) });
+  const notices = newNotices.reduce(
+    (notices: readonly ChildNotification[], { call, time }) =>
+      withLatestNotice(notices, { call, time: Math.min(time, now) }),
+    runRecord.notices ?? [],
+  );
   if (notices.length > MAX_NOTICES) {
     throw ownError("resource_exhausted", `The run has ${MAX_NOTICES} notices that it has not read`);
   }
