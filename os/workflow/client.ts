@@ -27,7 +27,7 @@ import type { Flow, OutputOf, RemoteWorkflow, RunOptions, RunState, RunStatus, R
 import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
-import { remoteWorkflowsOf } from "./remote/target.ts";
+import { remoteWorkflowsOf } from "./internal/remote_target.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
 type WithOptions<T> = undefined extends T ? [value?: T, options?: CallOptions]

@@ -21,9 +21,9 @@ import {
 } from "../../shared/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { LISTED_STATES } from "../flow.ts";
-import { CALL_TAG, type ChildNotice } from "../remote/messages.ts";
+import type { ChildNotice } from "../remote/messages.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
-import { RUN_ID } from "../internal/schemas.ts";
+import { CALL_TAG, RUN_ID } from "../internal/schemas.ts";
 import {
   BULK_ACTIONS,
   MAX_CHANGED_RUNS,

@@ -8,11 +8,20 @@
 import { runSchema } from "../../../runtime/base/schema/rejections.ts";
 import { accepts, type AnySchema, jsonSchema } from "../../../runtime/base/schema/schema.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
-import { type Field, fields, oneOf } from "../../shared/fields.ts";
+import {
+  BOOLEAN,
+  type Field,
+  fields,
+  integer,
+  matching,
+  oneOf,
+  optional,
+  TEXT,
+} from "../../shared/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { RUN_STATES } from "../flow.ts";
 import type { WorkflowOperation, WorkflowSettings } from "../options.ts";
-import { PARENT_FIELD } from "../remote/messages.ts";
+import type { ParentRequest } from "../remote/messages.ts";
 
 type Json = Record<string, unknown>;
 
@@ -24,6 +33,26 @@ export const RUN_ID: Field = {
   expected: "a text of 1 to 128 bytes without control characters",
   json: { type: "string", minLength: 1, maxLength: 128 },
   accepts: (id) => isKey(id) && utf8(id).length <= 128,
+};
+
+/** Validates the tag of a call. */
+export const CALL_TAG: Field = matching(/^[\da-f]{32}$/, "32 hexadecimal digits");
+
+const PARENT_SCHEMA = fields<ParentRequest["parent"]>({
+  service: TEXT,
+  workflow: TEXT,
+  id: TEXT,
+  account: optional(TEXT),
+  call: CALL_TAG,
+  attempt: integer(0),
+  isSettling: optional(BOOLEAN),
+});
+
+/** Validates the field `parent` of a request. */
+const PARENT_FIELD: Field = {
+  expected: "the run that calls this one",
+  json: { type: "object" },
+  accepts: (parent) => "value" in runSchema(PARENT_SCHEMA, parent),
 };
 
 const ANY_VALUE: Field = { expected: "any value", json: {}, accepts: () => true };

@@ -5,8 +5,6 @@
  * @module
  */
 
-import { BOOLEAN, type Field, fields, integer, matching, optional, TEXT } from "../../shared/fields.ts";
-import { runSchema } from "../../../runtime/base/schema/rejections.ts";
 import type { RunState } from "../flow.ts";
 import type { RemoteParentRef } from "../store/run_record.ts";
 
@@ -76,23 +74,3 @@ export interface NoticeResponse {
   /** Whether the parent has yet to record the child's result. */
   readonly isAwaited: boolean;
 }
-
-/** Validates the tag of a call. */
-export const CALL_TAG: Field = matching(/^[\da-f]{32}$/, "32 hexadecimal digits");
-
-const PARENT_SCHEMA = fields<ParentRequest["parent"]>({
-  service: TEXT,
-  workflow: TEXT,
-  id: TEXT,
-  account: optional(TEXT),
-  call: CALL_TAG,
-  attempt: integer(0),
-  isSettling: optional(BOOLEAN),
-});
-
-/** Validates the field `parent` of a request. */
-export const PARENT_FIELD: Field = {
-  expected: "the run that calls this one",
-  json: { type: "object" },
-  accepts: (parent) => "value" in runSchema(PARENT_SCHEMA, parent),
-};

@@ -27,7 +27,7 @@ import type {
   StepOptions,
 } from "../flow.ts";
 import { RUN_ID } from "../internal/schemas.ts";
-import { type RemoteTarget, remoteTargetOf } from "../remote/target.ts";
+import { type RemoteTarget, remoteTargetOf } from "../internal/remote_target.ts";
 import { encodeValue, type JournalTaskEntry, type SentKeys } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */
