@@ -251,3 +251,65 @@ describe("perAccount is not lost", () => {
     }
   });
 });
+
+test("no caller of a site or a gateway can name a parent", async () => {
+  const expose = ["start", "cancel", "result"];
+  const http = {
+    start: "POST /trips/:id",
+    cancel: "POST /trips/:id/cancel",
+    result: "POST /trips/:id/result",
+  };
+  @Service("shop")
+  class Open {
+    @Workflow({ perAccount: false, expose })
+    order(_, flow) {
+      return flow.sleep("a day", 86_400_000);
+    }
+
+    @Workflow({ perAccount: false, http })
+    trip(input, flow) {
+      return flow.id === "child" ? flow.sleep("a day", 86_400_000) : input;
+    }
+  }
+  const web = siteWith("shop");
+  await using site = await publicDoor([Open], { web });
+  await using gateway = await testGateway({ mesh: site.service, web });
+  await using inCode = await fetchDoor((request, peer) => gateway.fetch(request, { peer }));
+  await using api = await apiDoor(web, "--api_auth none");
+  const parent = { service: "shop", workflow: "order", id: "parent", call: "0".repeat(32), attempt: 0 };
+  const metadata = { "muon-parent": "true" };
+  // A service may send the same field and header, so only the entry point can stop them below.
+  for (const endpoint of ["Shop.OrderStart", "Shop.TripStart"]) {
+    await site.service.call("shop", endpoint, { id: "child", parent }, { metadata });
+  }
+  const { order, trip } = workflows(site.service, "shop");
+
+  for (const door of [site, inCode, api]) {
+    const send = (path, body) =>
+      door.send(`POST ${path}`, { headers: { ...JSON_TYPE, ...metadata }, body: JSON.stringify(body) });
+    for (const [operation, id] of [["Start", "new"], ["Cancel", "child"], ["Result", "child"]]) {
+      const route = http[operation.toLowerCase()].slice("POST ".length).replace(":id", id);
+      const responses = [
+        await send(`/shop/order${operation}`, { id, parent }),
+        await send("/rpc", { service: "shop", method: `Shop.Order${operation}`, request: { id, parent } }),
+        ...operation === "Start" ? [] : [await send(route, { parent })],
+      ];
+      for (const { status, text } of responses) {
+        assert.match(`${status} ${text}`, /^400 .*Only flow.call can name/);
+      }
+      const inQuery = await send(`${route}?parent=${encodeURIComponent(JSON.stringify(parent))}`, {});
+      assert.equal(inQuery.status, 400);
+    }
+    // At the route of a start, the body is the input.
+    assert.equal((await send("/trips/plain", { parent })).status, 204);
+    assert.deepEqual(await trip("plain").result(), { parent });
+
+    const { text } = await door.send("GET /openapi.json");
+    assert.match(text, /orderCancel/);
+    assert.doesNotMatch(text, /parent/i);
+  }
+  for (const run of [order, trip]) {
+    await assert.rejects(run("new").status(), { status: "not_found" });
+    assert.equal((await run("child").status()).state, "waiting");
+  }
+});
