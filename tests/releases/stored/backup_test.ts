@@ -1,14 +1,16 @@
 // test: once
 // test: heavy
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { keepAlive } from "../../support/keep_alive.ts";
-import { restore } from "./backup.ts";
+import { backUp, restore } from "./backup.ts";
 import { ENGINES } from "./engines.ts";
 import { readFixture, releasesSince } from "./fixture.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
 import { joined } from "./part.ts";
 import { optionsOf, releaseIn } from "./release.ts";
+import { REMOTE_CHILDREN } from "./remote_child_parts.ts";
 import { ALL_RUNS, BACKUP } from "./samples.ts";
 
 for (const release of releasesSince("7c65f33")) {
@@ -35,3 +37,15 @@ for (const release of releasesSince("eefecb9")) {
     await joined([...ALL_RUNS, SHARED_RATES], release).check(muon, options, kept);
   });
 }
+
+test("a backup keeps parents, their children in other services, and the calls that are closed", async () => {
+  using _ = keepAlive();
+  await using source = await ENGINES.sqlite();
+  await using target = await ENGINES.sqlite();
+  const muon = await releaseIn(ROOT);
+  const kept = await REMOTE_CHILDREN.write(muon, await optionsOf(muon, BACKUP.options(source.url)));
+  const records = await backUp(ROOT, source.url);
+  assert.equal(records.filter((line) => line.includes("muon.flow/closed/courier/carry/")).length, 1);
+  await restore(ROOT, target.url, { records });
+  await REMOTE_CHILDREN.check(muon, await optionsOf(muon, BACKUP.options(target.url), Date.now()), kept);
+});

@@ -40,6 +40,7 @@ import {
 import { LONG, type Part } from "./part.ts";
 import { PAUSED_QUEUE, PAUSED_WORKFLOW } from "./pause_parts.ts";
 import type { ReleaseName } from "./release.ts";
+import { REMOTE_CHILDREN } from "./remote_child_parts.ts";
 import { RUN_INDEX } from "./run_index_parts.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
 import { COMPOUND_INDEX, CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
@@ -112,6 +113,7 @@ export const ALL_RUNS: readonly Part[] = [
   RUN_WITH_NEW_KEY,
   RUN_WITH_TIME_LIMIT,
   RUN_TRIED_EARLY,
+  REMOTE_CHILDREN,
   RUN_INDEX,
   PAUSED_WORKFLOW,
 ];
