@@ -318,12 +318,13 @@ function testPage(kv) {
     });
 
     test("pauses a workflow, shows a queued run with its progress, and resumes the workflow", async () => {
+      let hasCodec = false;
       @Service("videos")
       class Videos {
         @Workflow({ signals: { go: z.void() } })
         async encode(_, flow) {
           await flow.step("probe", (ctx) => reportProgress(ctx, { done: 3, total: 8 }));
-          if (flow.id === "2") throw new Error("The codec is missing");
+          if (flow.id === "2" && !hasCodec) throw new Error("The codec is missing");
           await flow.wait("go", "go");
           await flow.step("publish", () => {});
         }
@@ -348,6 +349,9 @@ function testPage(kv) {
       await open("/videos/encode?state=waiting");
       await shows("No run is found");
       await open("/videos/encode/2");
+      await press("Resume");
+      await shows("stays blocked");
+      hasCodec = true;
       await press("Resume");
       await shows("This run continues after the pause");
       assert.match(await page.$eval(".run dl", ({ innerText }) => innerText), /Next try\s+After the pause/);

@@ -223,7 +223,10 @@ test("the commands of the guide work, and its group is that of the typo", async 
   const lines = blocksOf(guide).filter(({ language }) => language === "sh").flatMap(({ code }) =>
     code.trim().split("\n")
   );
-  for (const line of lines) {
+  for (const guideLine of lines) {
+    // The guide's run has ended by now, so give the forced cancellation an open one.
+    const line = guideLine.replace(/(?<=cancel orders fulfil )order-2(?= --force)/, "open");
+    if (line !== guideLine) await workflows(shop.nodes[0], "orders").fulfil("open").start("waits");
     const { code, err } = await shop.muon(line.replaceAll(/^muon | +#.*/g, ""), { stdin: "y\n" });
     // No run of this shop has an unknown outcome. `commands/workflows_test.ts` uses the flag on runs that have one.
     if (/order-2 --no_effect/.test(line)) assert.match(err, /has no step that waits for an operator/);
