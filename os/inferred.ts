@@ -14,7 +14,7 @@ export type { MysqlQueries, PostgresQueries } from "./outbox/driver.ts";
 export type { By } from "./responses/shortcut.ts";
 export type { FieldValue } from "./store/search.ts";
 export type { RunResult } from "./workflow/client.ts";
-export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
+export type { OutputOf, Received, RemoteWorkflow, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/base/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { z } from "zod";
 import { type Interceptor, Service } from "../../../mod.ts";
 import { type Flow, Workflow, workflows } from "../../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
@@ -34,7 +35,7 @@ export class ShippingWorld extends WorkflowWorld {
   async shipping(method: Method, options = {}, process = {}) {
     @Service("shipping")
     class Shipping {
-      @Workflow(options)
+      @Workflow({ output: z.unknown(), ...options })
       ship(input: void, flow: Flow) {
         return method(input, flow);
       }
