@@ -11,6 +11,7 @@ import { fileRegistry } from "./file_registry.ts";
 import { gossip } from "./gossip.ts";
 import { reusedAddresses, silentHosts } from "./hosts.ts";
 import { httpQueue, queueDrain, sqliteQueue } from "./queues.ts";
+import { remoteChildren } from "./remote_children.ts";
 import { foreignRings, restartedSeeds, staleVerdicts } from "./rings.ts";
 import { badRelease, workflowRuns } from "./workflows.ts";
 
@@ -30,6 +31,7 @@ export const WORLDS: Readonly<Record<string, World>> = {
   foreign_rings: foreignRings,
   workflows: workflowRuns,
   bad_release: badRelease,
+  remote_children: remoteChildren,
 };
 
 /** Runs a world. A failure names the command that repeats it. `worlds_test.ts` checks that runs repeat. */
