@@ -8,7 +8,7 @@ const Payment = z.object({ cents: z.int(), isRefunded: z.boolean() });
 
 const payments = kv("payments", Payment);
 
-/** Keeps one payment for each order, so a repeated call changes nothing. */
+/** Keeps one payment for each order, so a charge changes nothing if it is repeated, or arrives after its refund. */
 @Service("billing", { uses: [payments] })
 export class Billing {
   @Method({ input: Charge })
@@ -18,7 +18,7 @@ export class Billing {
 
   @Method({ input: OrderId })
   async refund({ order }: z.infer<typeof OrderId>, ctx: Context) {
-    await ctx.use(payments).update(order, (payment) => payment && { ...payment, isRefunded: true });
+    await ctx.use(payments).update(order, (payment) => ({ cents: payment?.cents ?? 0, isRefunded: true }));
   }
 
   @Method({ input: OrderId, output: Payment.optional() })
