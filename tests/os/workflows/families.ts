@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import { z } from "zod";
 import { type Mesh, MuonError, Service } from "../../../mod.ts";
 import { type Flow, type Restart, Workflow, workflows } from "../../../os/mod.ts";
 import { idOfKey } from "../../../os/workflow/store/keys.ts";
@@ -75,7 +76,7 @@ export function familyServiceWith(
   @Service(service)
   class Member {
     // With `onFault: "fail"`, an outage that is mistaken for a fault undoes the run.
-    @Workflow({ ...options, onFault: "fail" })
+    @Workflow({ ...options, input: z.custom<Plan>(), output: z.string(), onFault: "fail" })
     async work(plan: Plan, flow: Flow): Promise<string | Restart<Plan>> {
       const { label, rounds: [children, ...laterRounds], duration } = plan;
       const noting =
