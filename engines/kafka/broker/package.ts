@@ -41,10 +41,11 @@ export async function loadKafka(): Promise<KafkaPackage> {
     }
   });
   // The codecs of the main entry are deprecated. They are loaded with `require`, which fails in a binary, and which
-  // under tsx makes a second copy of the package's classes.
+  // under tsx makes a second copy of the package's classes. Hide the import from webpack, because Next.js warns
+  // of a missing optional package unless its main entry is imported.
   const codecs = await loadEntry(async () => {
     try {
-      return await import("@platformatic/kafka/apis");
+      return await import(/* webpackIgnore: true */ "@platformatic/kafka/apis");
     } catch (error) {
       rethrow(error);
     }

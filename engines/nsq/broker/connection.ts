@@ -109,10 +109,11 @@ export async function loadNsq(): Promise<NsqLibrary> {
   const loadedPackage = await loadPackage<NsqLibrary & { readonly default?: NsqLibrary }>("nsqjs", {
     neededBy: "NSQ",
     load: async () => {
-      // The main entry also loads `node-fetch`, which prints a deprecation warning in a binary.
+      // The main entry also loads `node-fetch`, which prints a deprecation warning in a binary. Hide the import
+      // from webpack, because Next.js warns of a missing optional package unless its main entry is imported.
       try {
         // @ts-ignore -- only the main entry has types
-        return await import("nsqjs/lib/nsqdconnection.js");
+        return await import(/* webpackIgnore: true */ "nsqjs/lib/nsqdconnection.js");
       } catch (error) {
         rethrow(error);
       }
