@@ -133,8 +133,8 @@ export type Workflows<T> = {
 
 /** What {@link workflows} returns in a workflow's method: the workflows that `flow.call` can start as children. */
 type RemoteWorkflows<T> = {
-  readonly [K in keyof Workflows<T> & keyof T]: T[K] extends (input: infer I, flow: never) => infer R
-    ? RemoteWorkflow<Sendable<I>, OutputOf<R>>
+  readonly [K in keyof Workflows<T> & keyof T]: T[K] extends (input: infer I, flow: infer F) => infer R
+    ? RemoteWorkflow<I, F & Pick<Flow, "step">, R>
     : never;
 };
 

@@ -6,6 +6,8 @@
 
 import type { Parsed } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
+import type { Declared } from "../../runtime/base/model/declared_errors.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
 import type { RetryPolicy } from "../../runtime/base/model/policy.ts";
 import type { Arrived } from "../../runtime/base/schema/arrived.ts";
 import type { Sendable } from "../../runtime/base/schema/input.ts";
@@ -82,16 +84,18 @@ export interface RunOptions {
 export interface ChildOptions<T> {
   /** Id of the child. @default {the id of this run, the name of the call, and some hexadecimal digits} */
   readonly id?: string;
+  /** For a child in another service: as {@link RunOptions.account}. */
+  readonly account?: string;
   /** Reverses the child if this run fails or is canceled. `output` is `undefined` unless the child is done. */
   readonly undo?: (ctx: Context, output: Recorded<T> | undefined, attempt: StepAttempt) => unknown;
 }
 
-/** A workflow of another service with the input `I` and the output `O`, as `workflows(flow, …)` names it for {@link Flow.call}. */
-export interface RemoteWorkflow<I, O> {
+/** A workflow of another service, as `workflows(flow, …)` names it for {@link Flow.call}. */
+export interface RemoteWorkflow<I, F, R> {
   /** For muon only. */
   readonly "~remote": object;
   /** For the compiler only. Never has a value. */
-  readonly "~types"?: (input: I) => O;
+  readonly "~types"?: (input: I, flow: F) => R;
 }
 
 /** The input may be left out if its type allows `undefined`. */
@@ -161,30 +165,6 @@ export interface Flow<S extends Signals = Record<never, never>> {
    */
   readonly log: Logger;
   /**
-   * Starts a child run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory
-   * and no concurrency slot. If this run fails or is canceled, the child is canceled.
-   *
-   * @param workflow The method, such as `this.pack`.
-   * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
-   */
-  call<I, F extends Pick<Flow, "step">, R>(
-    name: string,
-    workflow: (input: I, flow: F) => R,
-    ...rest: CallArguments<Sendable<NoInfer<I>>, ChildOptions<NoInfer<OutputOf<R>>>>
-  ): Promise<Recorded<OutputOf<R>>>;
-  /**
-   * Starts a child run in another service, and returns its output. The child starts once, and is canceled if this run
-   * fails or is canceled. An outage of that service delays or blocks this run, and never undoes it.
-   *
-   * @param workflow Such as `workflows<Shipments>(flow, "shipments").ship`.
-   * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
-   */
-  call<I, O>(
-    name: string,
-    workflow: RemoteWorkflow<I, O>,
-    ...rest: CallArguments<NoInfer<I>, ChildOptions<NoInfer<O>> & RunOptions>
-  ): Promise<Recorded<O>>;
-  /**
    * Starts a child run of the workflow whose method has the given name, and returns its output. The type of the output
    * is not checked.
    */
@@ -194,6 +174,20 @@ export interface Flow<S extends Signals = Record<never, never>> {
     input?: unknown,
     options?: ChildOptions<T>,
   ): Promise<Recorded<T>>;
+  // Keep this overload last, because the compiler explains only why the last overload does not fit.
+  /**
+   * Starts a child run once, and returns its output. Meanwhile this run needs no memory and no concurrency slot. If
+   * this run fails or is canceled, the child is canceled. Otherwise this run ends only after the child.
+   *
+   * @param workflow A method of this service, such as `this.pack`, or a workflow of another service, such as
+   *   `workflows<Shipments>(flow, "shipments").ship`. An outage of that service delays or blocks this run.
+   * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
+   */
+  call<I, F extends Pick<Flow, "step">, R>(
+    name: string,
+    workflow: ((input: I, flow: F) => R) | RemoteWorkflow<I, F, R>,
+    ...rest: CallArguments<Sendable<NoInfer<I>>, ChildOptions<NoInfer<OutputOf<R>>>>
+  ): Promise<Recorded<OutputOf<R>>> & Declared<(input: I, flow: F) => R, MuonError>;
   /**
    * Restarts the run with another input, an empty journal and the current `version`. The run keeps its id and its
    * unread signals. The new input is not validated against the schema. The names of steps can be used again, and each

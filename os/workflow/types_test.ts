@@ -239,6 +239,11 @@ export async function childrenInOtherServicesAreChecked(flow: Flow, ctx: Context
     undo: (_, by) => by?.toUpperCase(),
   })) satisfies string;
   await flow.call("without input", tidy);
+  (await safe(flow.call("declared", fulfil, { item: "tea" }))).error?.data.count.toFixed();
+  await flow.call("the mistake is marked", fulfil, {
+    // @ts-expect-error The compiler points at the field.
+    item: 1,
+  });
   (await flow.call("restarts", workflows<Parents>(flow, "parents").count, 1)) satisfies string;
   (await flow.call("contract", workflows(flow, Labels).print, "a")) satisfies Date;
   // @ts-expect-error The input does not fit the contract.

@@ -62,7 +62,7 @@ export async function locateRun(
     throw createRefusal(
       "unauthenticated",
       `The runs of ${workflow.member} belong to accounts, and the call has none. ` +
-        "The workflow needs a guard such as allow, or a gateway that authenticates",
+        "The workflow needs a guard such as allow, or a gateway that authenticates. Your own code can pass the option account",
     );
   }
   if (account !== callerAccountId && !call.values.get(ACCOUNT)?.scopes.includes(ALL_RUNS_SCOPE)) {

@@ -42,5 +42,7 @@ export function remoteWorkflowsOf(
 
 /** Returns the target of the second argument of `flow.call`, or `undefined` if that is no {@link RemoteWorkflow}. */
 export function remoteTargetOf(workflow: unknown): RemoteTarget | undefined {
-  return (Object(workflow) as Partial<RemoteWorkflow<never, unknown>>)["~remote"] as RemoteTarget | undefined;
+  return (Object(workflow) as Partial<RemoteWorkflow<never, never, unknown>>)["~remote"] as
+    | RemoteTarget
+    | undefined;
 }

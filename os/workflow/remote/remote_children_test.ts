@@ -212,6 +212,16 @@ describe("a failure", () => {
     assert.deepEqual([await world.state(run()), await run().result()], ["done", "canceled"]);
   });
 
+  test("blocks a parent that does not catch the cancellation of its child, and names the cure", async () => {
+    await using world = new ShippingWorld();
+    const child = await world.shipping(sleepsADay);
+    const { run } = await world.node(callsShip({ id: "p" }));
+    await run().start();
+    await world.clock.advance(0);
+    await child.run("p").cancel();
+    assert.match((await world.status(run())).reason, /"p" was canceled.*Cancel this run, too/);
+  });
+
   test("is thrown if another run has the child's id, and that run is left alone", async () => {
     await using world = new ShippingWorld();
     const child = await world.shipping(sleepsADay);

@@ -17,15 +17,7 @@ import {
 } from "../../../runtime/base/model/policy.ts";
 import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import { TEXT } from "../../shared/fields.ts";
-import type {
-  ChildOptions,
-  ChildRun,
-  OpenTask,
-  RunOptions,
-  Signals,
-  StepAttempt,
-  StepOptions,
-} from "../flow.ts";
+import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../internal/schemas.ts";
 import { type RemoteTarget, remoteTargetOf } from "../internal/remote_target.ts";
 import { encodeValue, type JournalTaskEntry, type SentKeys } from "./journal_entries.ts";
@@ -224,7 +216,7 @@ export function createUndoTask(task: Step | ChildCall): Step {
 export function createCallTask(
   { name, tag }: Pick<ChildCall, "name" | "tag">,
   { method, input }: Readonly<Record<"method" | "input", unknown>>,
-  options: ChildOptions<unknown> & RunOptions = {},
+  options: ChildOptions<unknown> = {},
 ): ChildCall {
   const remote = remoteTargetOf(method);
   checkNames(options, { names: ["id", "undo", ...remote ? ["account"] : []], of: "call" });

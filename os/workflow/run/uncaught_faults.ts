@@ -46,6 +46,7 @@ export interface RunBlockPlan {
  * service lacks valid credentials.
  */
 const SETUP_FAULT_STATUSES: readonly Status[] = ["unimplemented", "unauthenticated"];
+const CANCELED_CHILD_HINT = ". Cancel this run, too, or deploy a method that catches the error";
 const HOW_TO_UNDO_HINT =
   ". To fail the run and undo its steps, throw a declared error, or your own MuonError with a status such as failed_precondition";
 
@@ -98,7 +99,8 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
     const prefix = task === undefined
       ? "The method has thrown an error that is not deliberate: "
       : `The method has not caught the error of ${taskLabelOf(task)}: `;
-    return { batches: [], runRecord: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
+    const hint = task !== undefined && error.status === "canceled" ? CANCELED_CHILD_HINT : HOW_TO_UNDO_HINT;
+    return { batches: [], runRecord: blockedRecordOf(replay, explain(prefix, hint)) };
   }
 
   const stepErrorEntriesOf = (errors: readonly UncaughtError[]): Set<JournalTaskEntry> =>

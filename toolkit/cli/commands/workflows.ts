@@ -220,7 +220,10 @@ async function actOnRun(
     const pauseNote = pausedAt === undefined
       ? ""
       : ". The workflow is paused, so no step begins before the pause ends";
-    const text = `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}${pauseNote}`;
+    const forceNote = action === "cancel" && force
+      ? ". It still waits for each child that it can reach, also for one that is blocked"
+      : "";
+    const text = `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}${forceNote}${pauseNote}`;
     io.out(`${io.json ? jsonLine({ action, id: runId, pausedAt }) : text}\n`);
   }
 }
