@@ -108,9 +108,11 @@ function transferBody(
   const pumpChunks = async (controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>) => {
     try {
       for (let sentChunks = 1;; sentChunks++) {
-        const { done, value } = await reader.read();
+        let { done, value } = await reader.read();
+        // Send no empty chunk. Only some runtimes yield one for an empty body, and it would change the run of a seed.
+        while (value?.length === 0) ({ done, value } = await reader.read());
         if (done) return out.post(() => isOpen && controller.close());
-        const chunk = value.slice();
+        const chunk = value!.slice();
         const windowRead = sentChunks % WINDOW_CHUNKS === 0 ? Promise.withResolvers<void>() : undefined;
         out.post(() => {
           resumeSending = windowRead?.resolve;

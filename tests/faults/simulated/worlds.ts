@@ -35,12 +35,31 @@ export const WORLDS: Readonly<Record<string, World>> = {
 };
 
 /** Runs a world. A failure names the command that repeats it. `worlds_test.ts` checks that runs repeat. */
-export function runWorld(name: string, options: SimulateOptions): Promise<SimulationResult[]> {
-  return simulate(WORLDS[name]!, {
+export async function runWorld(name: string, options: SimulateOptions): Promise<SimulationResult[]> {
+  using _ = withStandardFinally();
+  return await simulate(WORLDS[name]!, {
     ...options,
     verify: false,
     command: (seed) => `deno task simulate ${name} --seed ${seed}`,
   });
+}
+
+/**
+ * Makes `finally` take as many microtasks as the standard says. Bun needs fewer, so two tasks of the same instant could
+ * change their order, and a seed that fails on one runtime would pass on another.
+ */
+function withStandardFinally(): Disposable {
+  const original = Promise.prototype.finally;
+  Promise.prototype.finally = function <T>(this: Promise<T>, onFinally?: (() => void) | null): Promise<T> {
+    return this.then(
+      (value) => Promise.resolve(onFinally?.()).then(() => value),
+      (error) =>
+        Promise.resolve(onFinally?.()).then(() => {
+          throw error;
+        }),
+    );
+  };
+  return { [Symbol.dispose]: () => void (Promise.prototype.finally = original) };
 }
 
 /** Returns a line with one fingerprint for all results of a world. */
