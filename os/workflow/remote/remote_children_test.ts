@@ -6,6 +6,7 @@ import { replay } from "../../../testing.ts";
 import { ship, ShippingWorld } from "../../../tests/support/worlds/shipping_world.ts";
 import { DAY, MINUTE, never } from "../../../tests/support/worlds/workflow_world.ts";
 import { race, Workflow, workflows } from "../../mod.ts";
+import { decodeRunRecord, encodeRunRecord } from "../store/run_record.ts";
 
 const range = (length) => Array.from({ length }, (_, n) => n);
 const soldOut = () => assert.fail(new MuonError("not_found", "sold out"));
@@ -401,6 +402,47 @@ describe("a cancellation", () => {
     await run().cancel();
     assert.equal(await world.state(run(), 1_000), "canceled");
     assert.deepEqual([await world.repeatStart(), world.children()], [{ closed: "unstarted" }, []]);
+  });
+
+  test("closes a start also after a conflict, and forgets it after a day", async () => {
+    await using world = new ShippingWorld();
+    await world.shipping(sleepsADay);
+    const { run } = await world.node(callsShip());
+    world.around = (perform) => world.calls.length === 1 ? down() : perform();
+    await run().start();
+    await world.clock.advance(0);
+    const memory = world.shippingMemory;
+    memory.commit = () => void delete memory.commit;
+    await run().cancel();
+    assert.deepEqual([await world.state(run(), 1_000), memory.list("muon.flow/closed/").length], [
+      "canceled",
+      1,
+    ]);
+    await world.clock.advance(DAY);
+    assert.deepEqual(memory.list("muon.flow/closed/"), []);
+  });
+
+  test("ends the parent although its child ends just before", async () => {
+    await using world = new ShippingWorld();
+    await world.shipping(sleepsADay);
+    const { run } = await world.node(callsShip({ id: "p" }));
+    await run().start();
+    await world.clock.advance(0);
+    const memory = world.shippingMemory;
+    memory.get = (key) => {
+      const entry = Object.getPrototypeOf(memory).get.call(memory, key);
+      if (!key.endsWith("/run/shipping/ship/p")) return entry;
+      delete memory.get;
+      const ended = { ...decodeRunRecord(entry.value), state: "done", ended: 1, lastEntry: 9 };
+      memory.commit([{ key, value: encodeRunRecord(ended) }]);
+      return entry;
+    };
+    await run().cancel();
+    assert.deepEqual([await world.state(run()), world.calls], ["undoing", ["start", "cancel"]]);
+    assert.deepEqual([await world.state(run(), 10 * MINUTE), world.logged(/child has failed/)], [
+      "canceled",
+      [],
+    ]);
   });
 
   test("needs no service that the parent has never reached", async () => {
