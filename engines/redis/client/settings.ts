@@ -54,7 +54,10 @@ export async function checkDataLoss(
   client: Redis,
   { dataLoss, address, content, dataKey }: RedisDataLossOptions,
 ): Promise<string> {
-  const serverInfo = await infoOf(client);
+  let serverInfo = await infoOf(client);
+  // Judge no server that is loading its data, because it then reports its append-only file as off. Until it has loaded,
+  // the ping fails as any command does, and the caller tries again.
+  while (/^loading:1/m.test(serverInfo)) serverInfo = await client.ping().then(() => infoOf(client));
   const failoverRisk =
     `Redis has replicas, and a failover can lose confirmed ${content.description}: add wait=1 to ` +
     "the parameters of the address, or wait=0 to do without the replicas' confirmation";
