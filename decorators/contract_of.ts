@@ -41,7 +41,8 @@ export function contractOf(
     const problemLocation = `workflow "${member}"`;
     problems.try(() => checkNames(workflow, { names: WORKFLOW_CONTRACT_OPTIONS, of: problemLocation }));
     problems.add(
-      schemaProblem(workflow, "input") ?? schemaProblem(workflow, "output") ?? errorsProblem(workflow),
+      schemaProblem(workflow, "input") ?? schemaProblem(workflow, "output") ??
+        schemaProblem(workflow, "view") ?? errorsProblem(workflow),
       `${problemLocation}: `,
     );
     if (fields.endpoints.some((endpoint) => endpoint.member === member)) {
@@ -90,6 +91,7 @@ function isObject(value: unknown): boolean {
 export const WORKFLOW_CONTRACT_OPTIONS: readonly (keyof WorkflowContract)[] = [
   "input",
   "output",
+  "view",
   "errors",
   "signals",
   "description",

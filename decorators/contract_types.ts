@@ -82,6 +82,7 @@ export type WorkflowCalls<W extends WorkflowContracts> = {
     input: Wire<W[K]["input"]>,
     flow: Declares<W[K]> & {
       readonly "~signals"?: W[K] extends { readonly signals: infer S } ? S : Record<never, never>;
+      readonly "~view"?: W[K] extends { readonly view: infer V } ? V : unknown;
     },
   ) => Arrived<Parsed<W[K]["output"]>>;
 };

@@ -8,7 +8,15 @@ import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts
 import type { AnySchema } from "../runtime/base/schema/schema.ts";
 
 /** An operation that callers can perform on a workflow run. */
-export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result" | "watch";
+export type WorkflowOperation =
+  | "start"
+  | "send"
+  | "ask"
+  | "cancel"
+  | "resume"
+  | "status"
+  | "result"
+  | "watch";
 
 /** A workflow as a contract declares it: the options of `@Workflow` that concern its callers. */
 export interface WorkflowContract {
@@ -16,6 +24,8 @@ export interface WorkflowContract {
   readonly input?: AnySchema | undefined;
   /** Schema of the result. @default {none} */
   readonly output?: AnySchema | undefined;
+  /** Schema of what the method shows with `flow.show`. @default {none} */
+  readonly view?: AnySchema | undefined;
   /** The errors with which a run may fail. @default {none} */
   readonly errors?: ErrorDeclarations | undefined;
   /** The schema of each signal's data, by name. @default {none} */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Wire } from "../../decorators/types.ts";
+import type { Parsed, Wire } from "../../decorators/types.ts";
 import { typeOf } from "../../runtime/codec/codec.ts";
 import type { CallOptions, ClientOptions } from "../../runtime/base/model/call.ts";
 import type { Caller, Context, Resource } from "../../runtime/base/model/context.ts";
@@ -23,7 +23,18 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./internal/contract.ts";
 import { operationMemberName } from "./endpoints.ts";
-import type { Flow, OutputOf, RemoteWorkflow, RunOptions, RunState, RunStatus, RunUpdate } from "./flow.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
+import { MAY_READ_VIEW } from "./names.ts";
+import type {
+  DeclaredView,
+  Flow,
+  OutputOf,
+  RemoteWorkflow,
+  RunOptions,
+  RunState,
+  RunStatus,
+  RunUpdate,
+} from "./flow.ts";
 import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
@@ -34,10 +45,10 @@ type WithOptions<T> = undefined extends T ? [value?: T, options?: CallOptions]
   : [value: T, options?: CallOptions];
 
 /**
- * A caller's handle to one run of a workflow. `I` is the run's input, `R` is what `result` returns, and `S` describes
- * its signals.
+ * A caller's handle to one run of a workflow. `I` is the run's input, `R` is what `result` returns, `S` describes
+ * its signals, and `V` is its view.
  */
-export interface WorkflowRun<I, R, S> {
+export interface WorkflowRun<I, R, S, V = unknown> {
   /** Id of the run. */
   readonly id: string;
   /**
@@ -57,6 +68,18 @@ export interface WorkflowRun<I, R, S> {
    */
   send<K extends keyof S & string>(signal: K, ...data: WithOptions<Wire<S[K]>>): Promise<void>;
   /**
+   * Sends a signal, and returns the run's view after the method has taken the signal and has run to its next `await`. If
+   * the run is on its way to a wait, the call waits up to its timeout. The signal never stays unread. A repeat with the
+   * same `idempotencyKey` is not taken twice, and succeeds if the first call was taken.
+   *
+   * Guards see the call as `send`. The result is `undefined` if the run has shown nothing, or if the caller may not call
+   * `status`.
+   *
+   * @throws {MuonError} `failed_precondition`, if the run waits only for other things, is blocked, or has ended. The
+   *   signal is then never taken. After any temporary error, repeat the call with the same key to find out.
+   */
+  ask<K extends keyof S & string>(signal: K, ...data: WithOptions<Wire<S[K]>>): Promise<V | undefined>;
+  /**
    * Cancels the run. Resolves once it is certain that the run will undo its steps and end as `canceled`.
    *
    * @throws {MuonError} `failed_precondition`, if the run is done or has failed.
@@ -74,8 +97,8 @@ export interface WorkflowRun<I, R, S> {
    *   code cannot continue the run.
    */
   resume(options?: CallOptions & { readonly noEffect?: boolean }): Promise<void>;
-  /** Returns the state of the run, and what it waits for. */
-  status(options?: CallOptions): Promise<RunStatus>;
+  /** Returns the state of the run, its view, and what it waits for. */
+  status(options?: CallOptions): Promise<RunStatus<V>>;
   /**
    * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run
    * lasts. While the service is unavailable, it keeps trying for up to a minute. `flow.restart` does not end the run,
@@ -85,13 +108,13 @@ export interface WorkflowRun<I, R, S> {
    */
   result(options?: CallOptions): R;
   /**
-   * Streams the run's current state and progress, and then their changes. The last item says how the run has ended: a
+   * Streams the run's current state, progress and view, and then their changes. The last item says how the run has ended: a
    * run that fails or is canceled does not make the stream throw. The stream continues on another node after a stop or
    * a crash. `P` is the type that the steps pass to `reportProgress`, and is not checked.
    *
    * @throws {MuonError} `not_found`, if the run has not started, or is deleted.
    */
-  watch<P = unknown>(options?: CallOptions): AsyncIterable<RunUpdate<Awaited<R>, P>>;
+  watch<P = unknown>(options?: CallOptions): AsyncIterable<RunUpdate<Awaited<R>, P, V>>;
   /**
    * For operators and tests: continues a failed run, if the run has undone nothing. The workflow's interceptors do not
    * run. Like `muon workflows`, this process needs the key file of the user who runs the service, or a client
@@ -110,8 +133,22 @@ type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
   ? "~signals" extends keyof W ? NonNullable<W["~signals"]> : never
   : never;
 
-type RunOf<F> = F extends (input: infer I, flow: never) => infer R
-  ? WorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
+/** The view of a workflow whose method has the type `F`, as it leaves the service. */
+type ViewOf<F> = F extends (input: never, flow: infer W) => unknown
+  ? DeclaredView<W> extends AnySchema ? Parsed<DeclaredView<W>> : DeclaredView<W>
+  : never;
+
+/** The input of the methods that `send` and `ask` add. */
+type SignalRequest<F> = {
+  [K in keyof SignalsOf<F>]: RunId & { signal: K } & Field<"data", Wire<SignalsOf<F>[K]>>;
+}[keyof SignalsOf<F>];
+
+type RunOf<F> = F extends (input: infer I, flow: never) => infer R ? WorkflowRun<
+    Sendable<I>,
+    Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>,
+    SignalsOf<F>,
+    Returned<ViewOf<F>>
+  >
   : never;
 
 /**
@@ -141,16 +178,13 @@ type RemoteWorkflows<T> = {
 /** The method that each operation adds for a workflow whose method has the type `F`. */
 type OperationMethods<F, P> = F extends (input: infer I, flow: never) => infer R ? {
     start(request: RunId & Field<"input", I>): void;
-    send(
-      request: {
-        [K in keyof SignalsOf<F>]: RunId & { signal: K } & Field<"data", Wire<SignalsOf<F>[K]>>;
-      }[keyof SignalsOf<F>],
-    ): void;
+    send(request: SignalRequest<F>): void;
+    ask(request: SignalRequest<F>): ViewOf<F> | undefined;
     cancel(request: RunId): void;
     resume(request: RunId): void;
-    status(request: RunId): RunStatus;
+    status(request: RunId): RunStatus<ViewOf<F>>;
     result(request: RunId): Omit<RunResult, "output"> & { readonly output?: OutputOf<R> };
-    watch(request: RunId): AsyncIterable<RunUpdate<OutputOf<R>, P>>;
+    watch(request: RunId): AsyncIterable<RunUpdate<OutputOf<R>, P, ViewOf<F>>>;
   }
   : never;
 
@@ -292,8 +326,14 @@ export function workflows<T>(
       );
     };
     // Restores the bytes and bigints of a protobuf message, which JSON has converted to other types.
-    const outputType = typeOf(definition?.isContract ? definition.workflows?.[workflow]?.output : undefined);
-    const restoreOutput = (output: unknown): unknown => outputType?.restore?.(output) ?? output;
+    const schemas = definition?.isContract ? definition.workflows?.[workflow] : undefined;
+    const restore = (field: "output" | "view", value: unknown): unknown =>
+      value && (typeOf(schemas?.[field])?.restore?.(value) ?? value);
+    const withRestored = <T extends Pick<RunUpdate, "output" | "view">>(run: T): T => ({
+      ...run,
+      ...run.output !== undefined && { output: restore("output", run.output) },
+      ...run.view !== undefined && { view: restore("view", run.view) },
+    });
     const asOperator = async (
       request: Pick<OperatorRunChange, "action" | "noEffect">,
       options?: Pick<CallOptions, "signal" | "timeout">,
@@ -309,6 +349,10 @@ export function workflows<T>(
       start: async (input, options) =>
         void await callOperation("start", { input }, withCause(caller, options)),
       send: async (signal, ...[data, options]) => void await callOperation("send", { signal, data }, options),
+      ask: async (signal, ...[data, options]) => {
+        const metadata = Metadata.from(options?.metadata).with({ [MAY_READ_VIEW]: "true" });
+        return restore("view", await callOperation("ask", { signal, data }, { ...options, metadata }));
+      },
       cancel: async (options) => void await callOperation("cancel", {}, options),
       resume: async (options) => {
         const { noEffect = false, ...otherOptions } = options ?? {};
@@ -318,19 +362,19 @@ export function workflows<T>(
         else throw new TypeError(`noEffect must be true or false: current value is ${valueText(noEffect)}`);
       },
       retry: (options) => asOperator({ action: "retry" }, options),
-      status: (options) => callOperation("status", {}, options),
+      status: async (options) => withRestored<RunStatus>(await callOperation("status", {}, options)),
       result: async (options = {}) => {
         const output = await pollForOutput(
           caller,
           options,
           (optionsWithTimeout) => callOperation("result", {}, optionsWithTimeout),
         );
-        return restoreOutput(output);
+        return restore("output", output);
       },
       watch: <P>(options?: CallOptions) => {
         const updates: AsyncIterable<RunUpdate<unknown, P>> =
           endpoints[operationMemberName(workflow, "watch")]!({ id }, withAccount(account, options));
-        return outputType?.restore === undefined ? updates : withRestoredOutput(updates, restoreOutput);
+        return typeOf(schemas?.output) ?? typeOf(schemas?.view) ? mapItems(updates, withRestored) : updates;
       },
     };
   };
@@ -343,13 +387,8 @@ export function workflows<T>(
   });
 }
 
-async function* withRestoredOutput<P>(
-  updates: AsyncIterable<RunUpdate<unknown, P>>,
-  restore: (output: unknown) => unknown,
-): AsyncIterable<RunUpdate<unknown, P>> {
-  for await (const update of updates) {
-    yield update.state === "done" ? { ...update, output: restore(update.output) } : update;
-  }
+async function* mapItems<T>(items: AsyncIterable<T>, map: (item: T) => T): AsyncIterable<T> {
+  for await (const item of items) yield map(item);
 }
 
 /**

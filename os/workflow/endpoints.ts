@@ -6,7 +6,7 @@
 
 import type { AddedMethod } from "../../decorators/bag.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
-import type { EndpointDefinition } from "../../runtime/base/model/definition.ts";
+import type { CallAsCaller, EndpointDefinition } from "../../runtime/base/model/definition.ts";
 import { ownError } from "../../runtime/base/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import type { Invocation } from "../../runtime/base/model/interceptor.ts";
@@ -19,15 +19,23 @@ import { operationSchemasOf, RUN_ID } from "./internal/schemas.ts";
 export interface WorkflowCall {
   /** The option `name` of the workflow, or else the name of its method. */
   readonly workflow: string;
-  /** What the caller wants to do. */
-  readonly operation: WorkflowOperation;
+  /** What the caller wants to do. An `ask` counts as `send`, so that one rule guards each signal. */
+  readonly operation: Exclude<WorkflowOperation, "ask">;
   /** Id of the run. */
   readonly id: string;
 }
 
+/** A call of an operation. */
+export interface ServedCall {
+  /** The context of the call. */
+  readonly ctx: Context;
+  /** Calls `status` as the same caller, through all its interceptors. */
+  readonly callStatus: (call: Parameters<CallAsCaller>[1]) => unknown;
+}
+
 /** Loads the workflow's engine, and returns the object that serves its calls. */
 type OperationsLoader = (ctx: Context) => Promise<{
-  serve(operation: WorkflowOperation, request: never, ctx: Context): Promise<unknown>;
+  serve(operation: WorkflowOperation, request: never, call: ServedCall): Promise<unknown>;
   starterOf(run: Pick<WorkflowCall, "id">, ctx: Context): Promise<string | undefined>;
 }>;
 
@@ -37,6 +45,8 @@ type WorkflowHandler = AddedMethod["handle"] & { readonly loadOperations?: Opera
 const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   start: "Starts a run under an id. A second start with the same input does nothing.",
   send: "Sends a signal to a run.",
+  ask:
+    "Sends a signal to a run that waits for it, and returns the view of the run after it has taken the signal.",
   cancel: "Cancels a run, which then undoes its steps.",
   resume: "Tries a blocked run, or a step that waits for its next attempt, again now.",
   status: "Returns the state of a run, and what it waits for.",
@@ -64,7 +74,7 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
   if (!RUN_ID.accepts(id)) {
     throw ownError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
   }
-  return { workflow, operation: operation as WorkflowOperation, id };
+  return { workflow, operation: (operation === "ask" ? "send" : operation) as WorkflowCall["operation"], id };
 }
 
 /**
@@ -100,11 +110,11 @@ export function workflowMethodsOf(
   return declaredMethodsOf(workflow, settings).map(({ operation, member, note }) => ({
     member,
     note,
-    handle: handlerOf(operation, loadOperations),
+    handle: handlerOf(workflow, operation, loadOperations),
   }));
 }
 
-/** Returns the methods of a workflow without their handlers. A workflow without signals has no `send`. */
+/** Returns the methods of a workflow without their handlers. A workflow without signals has neither `send` nor `ask`. */
 export function declaredMethodsOf(
   workflow: string,
   settings: WorkflowSettings,
@@ -112,7 +122,7 @@ export function declaredMethodsOf(
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
   const schemas = operationSchemasOf(settings);
   const operations = WORKFLOW_OPERATIONS.filter((operation) =>
-    operation !== "send" || Object.keys(signals).length > 0
+    !sendsSignal(operation) || Object.keys(signals).length > 0
   );
   return operations.map((operation) => ({
     operation,
@@ -125,8 +135,8 @@ export function declaredMethodsOf(
       ...operation === "result" && errors !== undefined && { errors },
       interceptors,
       description: [description, OPERATION_DESCRIPTIONS[operation]].filter(Boolean).join(" "),
-      // `send` is not idempotent: it is retried only with an idempotency key, which muon's clients add by themselves.
-      idempotent: operation !== "send",
+      // A signal is not idempotent: it is retried only with an idempotency key, which muon's clients add by themselves.
+      idempotent: !sendsSignal(operation),
       readOnly: operation === "status" || operation === "result" || operation === "watch",
       http: routes[operation],
       body: bodyFieldOf(operation, routes[operation]),
@@ -135,7 +145,7 @@ export function declaredMethodsOf(
         [WORKFLOW_OPERATION]: operation,
         // Ask clients for an idempotency key. For a start, the key serves as the cause, by which the start's own
         // retries are recognized.
-        ...(operation === "send" || operation === "start") &&
+        ...(sendsSignal(operation) || operation === "start") &&
           { [IDEMPOTENCY_KEY]: "true" },
         ...!expose.includes(operation) && { [MESH_ONLY]: "true" },
       },
@@ -143,9 +153,20 @@ export function declaredMethodsOf(
   }));
 }
 
-function handlerOf(operation: WorkflowOperation, loadOperations: OperationsLoader): AddedMethod["handle"] {
-  const handle: AddedMethod["handle"] = async (input, ctx) =>
-    await (await loadOperations(ctx)).serve(operation, input as never, ctx);
+function sendsSignal(operation: WorkflowOperation): boolean {
+  return operation === "send" || operation === "ask";
+}
+
+function handlerOf(
+  workflow: string,
+  operation: WorkflowOperation,
+  loadOperations: OperationsLoader,
+): AddedMethod["handle"] {
+  const handle: AddedMethod["handle"] = async (input, ctx, callAsCaller) =>
+    await (await loadOperations(ctx)).serve(operation, input as never, {
+      ctx,
+      callStatus: (call) => callAsCaller(operationMemberName(workflow, "status"), call),
+    });
   return Object.assign(handle, { loadOperations });
 }
 
@@ -157,5 +178,5 @@ function bodyFieldOf(operation: WorkflowOperation, route: string | undefined): s
   const parameters: readonly string[] = String(route).match(/:\w+/g) ?? [];
   if (!parameters.includes(":id")) return undefined;
   if (operation === "start") return "input";
-  return operation === "send" && parameters.includes(":signal") ? "data" : undefined;
+  return sendsSignal(operation) && parameters.includes(":signal") ? "data" : undefined;
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Parsed } from "../../decorators/types.ts";
+import type { Parsed, Wire } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import type { Declared } from "../../runtime/base/model/declared_errors.ts";
 import type { MuonError } from "../../runtime/base/model/errors.ts";
@@ -127,11 +127,14 @@ export type Received<S, K extends keyof S> = K extends unknown
 
 /**
  * The second argument of a workflow's method. The method is run again from its beginning whenever the run continues, so it
- * may await only what `flow` returns. Names of steps, sleeps, waits and calls must be unique in a run.
+ * may await only what `flow` returns. Names of steps, sleeps, waits and calls must be unique in a run. `V` is the schema of the
+ * workflow's option `view`, or else the type of its view.
  */
-export interface Flow<S extends Signals = Record<never, never>> {
+export interface Flow<S extends Signals = Record<never, never>, V = unknown> {
   /** For the compiler only. Never has a value. */
   readonly "~signals"?: S;
+  /** For the compiler only. Never has a value. */
+  readonly "~view"?: V;
   /** Id of the run. */
   readonly id: string;
   /** The `version` that the workflow had when the run started, or last restarted. */
@@ -149,6 +152,12 @@ export interface Flow<S extends Signals = Record<never, never>> {
     work: (ctx: Context, attempt: StepAttempt) => T | PromiseLike<T>,
     options?: StepOptions<NoInfer<T>>,
   ): Promise<Recorded<T>>;
+  /**
+   * Sets the run's _view_, which callers get from `status`, `watch` and `ask`. muon takes the value when the method next
+   * awaits or ends. It is no step and has no journal entry, so a new `show` needs no new `version`. A value that does not
+   * fit the option `view`, or has more than 256 KiB, blocks the run.
+   */
+  show(view: V extends AnySchema ? Wire<V> : V): void;
   /** Waits for a number of ms, or until a date. Meanwhile the run needs no memory. */
   sleep(name: string, time: number | Date): Promise<void>;
   /** Takes the oldest unread signal with one of the given names, and waits for it if necessary. */
@@ -195,6 +204,9 @@ export interface Flow<S extends Signals = Record<never, never>> {
    */
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
+
+/** The second type argument of the flow `F`. */
+export type DeclaredView<F> = F extends { readonly "~view"?: infer V } ? V : unknown;
 
 /** A flow that muon has created, which unlike a fake implements {@link race}. */
 export interface RacingFlow {
@@ -263,8 +275,8 @@ export interface OpenTask {
   readonly child?: ChildRun;
 }
 
-/** What `status()` of a run returns. */
-export interface RunStatus {
+/** What `status()` of a run returns. `V` is the run's view. */
+export interface RunStatus<V = unknown> {
   /** Id of the run. */
   readonly id: string;
   /** The state of the run. */
@@ -281,6 +293,8 @@ export interface RunStatus {
   readonly reason?: string;
   /** What a step has last passed to `reportProgress`. */
   readonly progress?: unknown;
+  /** What the method has last passed to `flow.show`. */
+  readonly view?: V;
   /**
    * The first 100 tasks that have not ended. While steps are running, the list may be out of date by up to a third of
    * the run's lease.
@@ -290,14 +304,16 @@ export interface RunStatus {
   readonly unread: readonly string[];
 }
 
-/** An item of `watch()`: the whole current state of a run. `O` is the run's output, and `P` is its progress. */
-export interface RunUpdate<O = unknown, P = unknown> {
+/** An item of `watch()`: the whole current state of a run. `O` is the run's output, `P` its progress, and `V` its view. */
+export interface RunUpdate<O = unknown, P = unknown, V = unknown> {
   /** The state of the run. */
   readonly state: RunState;
   /** Whether the run waits for its limit, for a slot of a node, or for the end of a pause. @default {false} */
   readonly queued?: true;
   /** What a step has last passed to `reportProgress`. */
   readonly progress?: P;
+  /** What the method has last passed to `flow.show`. */
+  readonly view?: V;
   /** When the run ended, in ms since the epoch. Only the last item has it. */
   readonly ended?: number;
   /** The output of a run that is done. */

@@ -21,6 +21,7 @@ import { perSecond } from "../limits/written_rate.ts";
 export const WORKFLOW_OPERATIONS = [
   "start",
   "send",
+  "ask",
   "cancel",
   "resume",
   "status",
@@ -63,6 +64,7 @@ export interface WorkflowOptions<
   O extends MaybeSchema = MaybeSchema,
   S extends Signals = Signals,
   E extends ErrorDeclarations | undefined = ErrorDeclarations | undefined,
+  V extends MaybeSchema = MaybeSchema,
 > {
   /**
    * The name under which the runs are stored, and by which logs, metrics and tools know the workflow. When you rename
@@ -75,6 +77,11 @@ export interface WorkflowOptions<
   readonly input?: I;
   /** Schema of the result. */
   readonly output?: O;
+  /**
+   * Schema of what the method shows with `flow.show`. Callers get only the fields that it declares. Give `flow` the type
+   * `Flow<typeof signals, typeof view>`.
+   */
+  readonly view?: V;
   /**
    * The errors with which a run may fail, as for `@Method`. `flow.error` creates them. Give `flow` the type
    * `Flow & Throws<typeof errors>`.
@@ -158,6 +165,7 @@ const NUMERIC_DEFAULTS: NumericOptions = {
 const NON_NUMERIC_OPTION_NAMES = [
   "input",
   "output",
+  "view",
   "errors",
   "signals",
   "interceptors",
@@ -182,6 +190,7 @@ export function workflowSettingsOf(options: WorkflowOptions): WorkflowSettings {
     of: "@Workflow",
   });
   const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
+    schemaProblem(options, "view") ??
     errorsProblem(options) ??
     interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose) ??
     onFaultProblem(options.onFault) ?? booleanOptionProblem(options, "perAccount") ??

@@ -262,6 +262,62 @@ export async function childrenInOtherServicesAreChecked(flow: Flow, ctx: Context
   await flow.call("of a context", workflows<Orders>(ctx, "orders").fulfil, "1");
 }
 
+const View = z.object({ phase: z.enum(["paid", "sent"]), at: z.date() });
+const Viewed = contract("viewed", {}, { workflows: { track: { view: View, signals } } });
+
+function waitForLoss(flow: Flow<typeof signals>) {
+  return flow.wait("loss", "lost");
+}
+
+@Service("tracking")
+export class Tracking {
+  @Workflow({ view: View, signals })
+  async track(_: void, flow: Flow<typeof signals, typeof View>) {
+    flow.show({ phase: "paid", at: new Date(flow.now()) });
+    // @ts-expect-error There is no such phase.
+    flow.show({ phase: "lost", at: new Date(0) });
+    await waitForLoss(flow);
+    await flow.call("child", this.count);
+  }
+
+  @Workflow()
+  count(_: void, flow: Flow<Record<never, never>, number>) {
+    flow.show(1);
+  }
+
+  // @ts-expect-error The type of flow lacks the view.
+  @Workflow({ view: View })
+  untyped(_: void, _flow: Flow) {}
+
+  // @ts-expect-error The option is missing, so undeclared fields would reach callers.
+  @Workflow({ signals })
+  unchecked(_: void, _flow: Flow<typeof signals, typeof View>) {}
+}
+
+@Service(Viewed)
+export class ViewedByContract {
+  @Workflow({ ...Viewed.workflows.track })
+  track(_: void, flow: Flow<typeof signals, typeof View>) {
+    flow.show({ phase: "sent", at: new Date(0) });
+  }
+}
+
+export async function viewsHaveTheirTypes(ctx: Context, page: Client<WorkflowMethods<Tracking, "track">>) {
+  const { track, count } = workflows<Tracking>(ctx, "tracking");
+  (await track("1").status()).view?.at.getTime();
+  (await count("1").status()).view?.toFixed();
+  (await track("1").ask("delivered", { by: "post" }))?.phase satisfies "paid" | "sent" | undefined;
+  for await (const { view } of track("1").watch()) view?.at.getTime();
+  (await workflows(ctx, Viewed).track("1").ask("lost"))?.at.getTime();
+  (await page.trackAsk({ id: "1", signal: "lost" }))?.at.getTime();
+  (await page.trackStatus({ id: "1" })).view?.at.getTime();
+  for await (const { view } of page.trackWatch({ id: "1" })) view?.at.getTime();
+  // @ts-expect-error The signal needs its data.
+  await track("1").ask("delivered");
+  // @ts-expect-error The view may be missing.
+  (await track("1").ask("lost")).phase;
+}
+
 export const limitByPlan = Workflow({
   input: Order,
   // @ts-expect-error Only the rate may be a text.

@@ -29,7 +29,8 @@ import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
 import type { Engine } from "./internal/engine.ts";
-import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
+import type { DeclaredView, Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
 import { runOwnersProblem, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 
@@ -66,28 +67,39 @@ type RestartTypeCheck<V, Otherwise> = V extends (input: infer P, flow: never) =>
   : Misfit<"flow.restart must get a value of the type of the method's input">
   : Otherwise;
 
-type SignalsTypeCheck<V, S extends Signals> = V extends (input: never, flow: infer F) => unknown
-  ? [F, Flow<S>] extends [Flow<S>, Pick<F, keyof Flow & keyof F>] ? void
+type ViewTypeCheck<Declared, W> = [W] extends [undefined]
+  ? [Declared] extends [AnySchema]
+    ? Misfit<"the type of flow names the schema of a view: also write the option view">
+  : void
+  : [Declared, W] extends [W, Declared] ? void
+  : Misfit<
+    "give flow the type Flow<typeof signals, typeof view>, or Flow<{}, typeof view> if the workflow has no signals"
+  >;
+
+type SignalsTypeCheck<V, S extends Signals, W> = V extends (input: never, flow: infer F) => unknown
+  ? [F, Flow<S, DeclaredView<F>>] extends [Flow<S, DeclaredView<F>>, Pick<F, keyof Flow & keyof F>]
+    ? ViewTypeCheck<DeclaredView<F>, W>
   : Misfit<"give the second parameter the type Flow, or Flow<typeof signals> if the workflow has signals">
   : Misfit<"a workflow takes its input, then a Flow, and nothing else">;
 
-type WorkflowTypeCheck<V, I, O, S extends Signals, E> = [Recorded<Parsed<I>>] extends [Parsed<I>]
-  ? SignalsTypeCheck<V, S> extends void ? RestartTypeCheck<V, FitWith<AsMethod<V>, I, O, "unary", E, "flow">>
-  : SignalsTypeCheck<V, S>
+type WorkflowTypeCheck<V, I, O, S extends Signals, E, W> = [Recorded<Parsed<I>>] extends [Parsed<I>]
+  ? SignalsTypeCheck<V, S, W> extends void
+    ? RestartTypeCheck<V, FitWith<AsMethod<V>, I, O, "unary", E, "flow">>
+  : SignalsTypeCheck<V, S, W>
   : Misfit<
     "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
   >;
 
 /** A decorator for workflows, standard and legacy, that checks the method against its schemas, signals and errors. */
-export interface WorkflowDecorator<I, O, S extends Signals, E> {
+export interface WorkflowDecorator<I, O, S extends Signals, E, W = undefined> {
   /** As a standard decorator. */
-  <V extends AnyMethod>(value: V, context: MethodContext): Opaque<WorkflowTypeCheck<V, I, O, S, E>>;
+  <V extends AnyMethod>(value: V, context: MethodContext): Opaque<WorkflowTypeCheck<V, I, O, S, E, W>>;
   /** As a legacy decorator, with `experimentalDecorators`. */
   <V extends AnyMethod>(
     target: InstanceSide,
     key: string,
     descriptor: TypedPropertyDescriptor<V>,
-  ): Opaque<WorkflowTypeCheck<V, I, O, S, E>>;
+  ): Opaque<WorkflowTypeCheck<V, I, O, S, E, W>>;
 }
 
 /**
@@ -109,7 +121,8 @@ export function Workflow<
   O extends MaybeSchema = undefined,
   S extends Signals = Record<never, never>,
   const E extends ErrorDeclarations | undefined = undefined,
->(options?: WorkflowOptions<I, O, S, E>): WorkflowDecorator<I, O, S, E>;
+  W extends MaybeSchema = undefined,
+>(options?: WorkflowOptions<I, O, S, E, W>): WorkflowDecorator<I, O, S, E, W>;
 export function Workflow(options: WorkflowOptions = {}, ...rest: unknown[]): unknown {
   const decoratorName = "@Workflow";
   if (rest.length > 0) {

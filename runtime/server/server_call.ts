@@ -410,6 +410,19 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     );
   }
 
+  /** Returns a call of the same caller to another endpoint of the service, with the same metadata and deadline. */
+  toOther(
+    definition: EndpointDefinition,
+    { input, values }: { readonly input: unknown; readonly values: Values },
+  ): ServerCall {
+    const { name: endpoint, kind } = definition;
+    const what = { service: this.#service, definition, endpoint, kind, input, metadata: this.metadata };
+    const other = new ServerCall(this.#host, { ...what, carrier: this.#carrier });
+    other.#values = values;
+    other.span = this.span;
+    return other;
+  }
+
   /** As `Throws.error`. */
   get error(): (type: string, data?: unknown) => MuonError {
     return (type, data) =>

@@ -37,6 +37,8 @@ export interface ExportedJournal {
   readonly version: number;
   /** When a node first worked on the run, in ms since the epoch. @default {at its start} */
   readonly begun?: number | undefined;
+  /** What the method has last passed to `flow.show`, as CBOR in base64. @default {nothing} */
+  readonly view?: string | undefined;
   /** The entries of the journal, in order. Each `value` is CBOR in base64. */
   readonly facts: readonly {
     readonly kind: string;

@@ -64,6 +64,7 @@ import type { ExposedMethod } from "../routing/routes.ts";
 import { recordedAdmission } from "./recorded_requests.ts";
 import type { DispatchContext, DispatcherOptions, DispatchSettings } from "./settings.ts";
 import { serveUnrouted } from "./unrouted.ts";
+import { isAsk, withViewPermission } from "./view_permission.ts";
 
 /** The method that a handler has chosen for a request without a route. */
 interface HandlerChoice extends RouteMatch<ExposedMethod> {
@@ -215,7 +216,9 @@ export class Dispatcher {
       });
     let response = catchAsResponse({ request, headers: callStyle.headers }, () =>
       andThen(
-        this.#admitRequest(request, context, method),
+        isAsk(method)
+          ? this.#admitAsk(request, context, method)
+          : this.#admitRequest(request, context, method),
         (caller) =>
           andThen(backend.choose(method), (version) => callMethod(caller, callStyle.adapt(version))),
       ));
@@ -278,6 +281,13 @@ export class Dispatcher {
       without: [...admission.without, ...Object.keys(metadata)],
       added: { ...Object.fromEntries(definedEntries), ...admission.added },
     }));
+  }
+
+  async #admitAsk(request: BareRequest, context: DispatchContext, ask: ExposedMethod): Promise<Passed> {
+    const { admission, backend: { routes } } = this.settings;
+    const admit = (method: ExposedMethod): unknown =>
+      admission.admit(request, context.peer, { ...method, isCounted: true });
+    return await withViewPermission(await this.#admitRequest(request, context, ask), ask, { routes, admit });
   }
 
   #upgradeToSocket(

@@ -13,14 +13,22 @@ import {
   REREAD,
   type WorkflowInspector,
 } from "../../../runtime/server/workflows.ts";
+import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 import { readStarterAccount } from "../internal/accounts.ts";
 import type { Engine } from "../internal/engine.ts";
 import { exportJournal } from "../replay/exported.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { stepAwaitingOperator } from "../retry/new_key.ts";
-import { MAX_LISTED_OPEN_TASKS } from "../run/run_records.ts";
+
 import type { PauseState } from "../store/pause_flag.ts";
-import { isQueued, owesNotice, type RunRecord, statusOf } from "../store/run_record.ts";
+import { readView } from "../store/views.ts";
+import {
+  isQueued,
+  MAX_LISTED_OPEN_TASKS,
+  owesNotice,
+  type RunRecord,
+  statusOf,
+} from "../store/run_record.ts";
 import { isAccountScopedId, publicId } from "../store/run_id.ts";
 import { accountFieldsOf, resolveStoredRunId } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
@@ -224,6 +232,9 @@ async function* exportJournalInChunks(
     version,
     begun,
   };
+  const view = await readView(runs, { id, runRecord });
+  // Only the first message has the view.
+  if (view !== undefined) yield exportJournal({ ...run, view: toBase64(view) }, []);
   let chunk: JournalEntry[] = [];
   let bytes = 0;
   for (const journalEntry of journalEntries) {

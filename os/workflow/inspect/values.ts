@@ -15,8 +15,8 @@ export interface RunValue {
    * The kind of value. `output` is the output of a task, and `result` is the output of the run. An `error` without a
    * task is the error that ended the run.
    */
-  readonly kind: "input" | "output" | "signal" | "error" | "result";
-  /** When the value was recorded, in ms since the epoch. */
+  readonly kind: "input" | "output" | "signal" | "error" | "result" | "view";
+  /** When the value was recorded, in ms since the epoch. A view has the time of the journal's last entry. */
   readonly time: number;
   /** The type of the task that the value belongs to. */
   readonly type?: string;
@@ -29,7 +29,7 @@ export interface RunValue {
 }
 
 /** Returns the values of a run in the order in which they were recorded. */
-export function recordedValuesOf({ facts }: ExportedJournal): RunValue[] {
+export function recordedValuesOf({ facts, view }: ExportedJournal): RunValue[] {
   const values: RunValue[] = [];
   let hasFailed = false;
   for (const exportedEntry of facts) {
@@ -55,6 +55,9 @@ export function recordedValuesOf({ facts }: ExportedJournal): RunValue[] {
           : { kind: "result", time, value: decode(bytes) },
       );
     }
+  }
+  if (view !== undefined) {
+    values.push({ kind: "view", time: facts.at(-1)!.time, value: decode(fromBase64(view)) });
   }
   return values;
 }

@@ -5,51 +5,44 @@
  * @module
  */
 
-import { ACCOUNT } from "../../../runtime/events/credentials.ts";
-import type { Context } from "../../../runtime/base/model/context.ts";
+import { type Context, type ValueKey, valueKey, Values } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
-import {
-  IDEMPOTENCY_KEY,
-  IDEMPOTENCY_KEY_RULE,
-  isIdempotencyKey,
-} from "../../../runtime/base/model/idempotency.ts";
-import { validate } from "../../../runtime/base/schema/schema.ts";
-import { uuid } from "../../../runtime/base/system/entropy.ts";
-import { CONFLICT } from "../../kv/key_mutexes.ts";
-import { digest } from "../../responses/digest.ts";
-import type { KvStep } from "../../store/kv.ts";
+import { isUnavailable } from "../../store/kv.ts";
 import { locateRun, readStarterAccount } from "./accounts.ts";
 import type { RunResult } from "../client.ts";
 import type { RunStatus, RunUpdate } from "../flow.ts";
 import type { WorkflowOperation } from "../options.ts";
-import { type EngineDependencies, wakeParent } from "./dependencies.ts";
+import type { ServedCall } from "../endpoints.ts";
+import { MAY_READ_VIEW } from "../names.ts";
+import { askRun } from "./ask.ts";
+import type { EngineDependencies } from "./dependencies.ts";
 import { serveParent } from "../remote/child_operations.ts";
 import type { ChildNotice, NoticeResponse, ParentOperation, ParentRequest } from "../remote/messages.ts";
 import { NoticeBatches } from "../remote/notice_batches.ts";
-import { decode, encode, encodeValue } from "../replay/journal_entries.ts";
+import { decode } from "../replay/journal_entries.ts";
 import { waitForRunResult } from "./result.ts";
 import { withNewKey } from "../retry/new_key.ts";
 import { checkResumeHelps, isResumable, type RunToResume } from "../retry/resume.ts";
 import { retryRun } from "../retry/retry.ts";
 import type { WorkflowWorker } from "../run/worker.ts";
+import { RunUpdater, tooLateError } from "./run_updates.ts";
+import { type SendRequest, sendSignal } from "./signals.ts";
 import { RunStarter, type StartRequest } from "./start.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
   dueContactsOf,
   endedRunRecord,
-  isWaitingToBegin,
   resumptionOf,
   type RunRecord,
   statusOf,
-  type StoredRunRecord,
-  type StoredSignal,
   wokenRunRecord,
 } from "../store/run_record.ts";
 import { parentNotificationSteps, withRemoteNotices } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { checkMayBeDeleted } from "../store/undone_runs.ts";
 import type { WorkflowStoreCall } from "../store/run_store.ts";
+import { readView } from "../store/views.ts";
 import { watchRun } from "./watch.ts";
 
 /** A request that identifies a run. */
@@ -58,36 +51,21 @@ export interface RunRequest {
   readonly id: string;
 }
 
-/** The input of the operation `send`. */
-export interface SendRequest extends RunRequest {
-  /** The name of one of the workflow's signals. */
-  readonly signal: string;
-  /** The signal's data, not validated yet. */
-  readonly data?: unknown;
-}
-
-/** A new run record, and further steps to commit with it. */
-interface RunChange {
-  readonly runRecord: RunRecord;
-  readonly steps?: readonly KvStep[];
-}
-
-/**
- * The maximum number of unread signals of a run. The first signal of each name is accepted even then, because the run
- * may be waiting for exactly that signal.
- */
-const MAX_UNREAD_SIGNALS = 1_000;
+/** In the call of `status` that an ask makes: the view of the ask's moment, which replaces the latest one. */
+const ASKED_VIEW: ValueKey<Uint8Array | undefined> = valueKey("view of an ask", undefined);
 
 /** The operations of one workflow. Their errors have the service's `id`, so that callers outside of the mesh see their texts. */
 export class WorkflowOperations {
   readonly #dependencies: EngineDependencies;
   readonly #worker: WorkflowWorker;
   readonly #starter: RunStarter;
+  readonly #updater: RunUpdater;
   readonly #noticeBatches = new NoticeBatches();
 
   constructor(dependencies: EngineDependencies, worker: WorkflowWorker) {
     this.#dependencies = dependencies;
     this.#worker = worker;
+    this.#updater = new RunUpdater(dependencies, worker);
     this.#starter = new RunStarter(dependencies, worker);
   }
 
@@ -95,15 +73,40 @@ export class WorkflowOperations {
    * Serves a call to one of the workflow's endpoints. The request has the caller's id of the run, which is translated
    * to the stored id here.
    */
-  async serve(operation: WorkflowOperation, request: SendRequest, ctx: Context): Promise<unknown> {
+  async serve(operation: WorkflowOperation, request: SendRequest, call: ServedCall): Promise<unknown> {
+    const { ctx } = call;
     if ("parent" in request) {
       const engine = { dependencies: this.#dependencies, operations: this, starter: this.#starter };
-      const call = { operation: operation as ParentOperation, request: request as ParentRequest };
-      return await serveParent(engine, call, ctx);
+      const parentCall = { operation: operation as ParentOperation, request: request as ParentRequest };
+      return await serveParent(engine, parentCall, ctx);
     }
     if (operation === "start") return await this.start(request, ctx);
     const { id } = await locateRun(this.#dependencies, request.id, ctx);
-    return await this[operation]({ ...request, id }, ctx);
+    if (operation === "send") return await sendSignal(this.#updater, { ...request, id }, ctx);
+    if (operation !== "ask") return await this[operation]({ id }, ctx);
+    return await this.#viewForCaller(await askRun(this.#updater, { ...request, id }, ctx), request, call);
+  }
+
+  /**
+   * Returns the view as `status` would give it to the caller of an ask, or `undefined` if that caller may not call
+   * `status`. The ask succeeds in both cases, because its signal has been taken.
+   */
+  async #viewForCaller(
+    view: Uint8Array | undefined,
+    { id }: RunRequest,
+    { ctx, callStatus }: ServedCall,
+  ): Promise<unknown> {
+    const mayBeOutside = this.#dependencies.workflow.settings.expose.includes("ask");
+    if (view === undefined || (mayBeOutside && !ctx.metadata.has(MAY_READ_VIEW))) return undefined;
+    const values = new Values();
+    values.set(ASKED_VIEW, view);
+    try {
+      return (await callStatus({ input: { id }, values }) as RunStatus | undefined)?.view;
+    } catch (error) {
+      // Pass an outage on, because the caller would take a missing view for a refusal. A repeat of the ask is safe.
+      if (isUnavailable(error)) throw error;
+      return undefined;
+    }
   }
 
   /** Stores a new run. */
@@ -121,53 +124,6 @@ export class WorkflowOperations {
       : subject ?? await readStarterAccount(runs, storedRun, ctx);
   }
 
-  /** Stores a signal, and wakes the run if it is waiting. */
-  async send({ id, signal, data }: SendRequest, ctx: Context): Promise<void> {
-    const { workflow: { settings }, runs, system: { entropy } } = this.#dependencies;
-    const label = `data of the signal ${signal}`;
-    const value = encodeValue(await validate(settings.signals[signal]!, data, label), label);
-    const sentSignal: StoredSignal = { value, digest: digest(data).slice(0, 32) };
-    const idempotencyKey = ctx.metadata.get(IDEMPOTENCY_KEY) ?? uuid(entropy);
-    if (!isIdempotencyKey(idempotencyKey)) {
-      throw ownError("invalid_argument", `An idempotency key must have ${IDEMPOTENCY_KEY_RULE}`);
-    }
-    const signalDigest = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
-    const key = runs.keys.under("in", id) + signalDigest;
-    await this.#updateRunRecord(id, ctx, async (runRecord, now) => {
-      const existingSignal = await runs.get(key, ctx);
-      if (existingSignal !== undefined) {
-        if (decode<StoredSignal>(existingSignal.value).digest === sentSignal.digest) return undefined;
-        throw ownError(
-          "invalid_argument",
-          `The signal ${signal} was sent with this idempotency key and other data`,
-        );
-      }
-      if (runRecord.ended !== undefined || runRecord.canceled || runRecord.state === "undoing") {
-        throw tooLateError(id, runRecord, "takes no signal");
-      }
-      if (
-        runRecord.inbox.length >= MAX_UNREAD_SIGNALS &&
-        runRecord.inbox.some((unread) => unread.signal === signal)
-      ) {
-        throw new MuonError(
-          "resource_exhausted",
-          `The run "${publicId(id)}" has ${MAX_UNREAD_SIGNALS} signals that it has not read`,
-        );
-      }
-      const inbox = [...runRecord.inbox, { signal, digest: signalDigest, time: now }];
-      // Do not wake a run that is waiting for its limit to admit it.
-      const shouldWake = runRecord.state === "waiting" && !isWaitingToBegin(runRecord);
-      return {
-        runRecord: { ...shouldWake ? wokenRunRecord(runRecord, now) : runRecord, inbox },
-        steps: [{
-          key,
-          value: encode({ ...sentSignal, restarts: runRecord.restarts ?? 0 }),
-          revision: 0,
-        }],
-      };
-    });
-  }
-
   /**
    * Stores the notice of a child in another service, and wakes the run. Returns whether the run has yet to record the
    * child's result.
@@ -179,7 +135,7 @@ export class WorkflowOperations {
       return { isAwaited: notices.some((notice) => notice.call === tag) };
     }
     return await this.#noticeBatches.add(id, { call: tag, time: ended }, async (takeNotices) => {
-      const updatedRun = await this.#updateRunRecord(id, call, (storedRecord, now) => {
+      const updatedRun = await this.#updater.update(id, call, (storedRecord, now) => {
         const runRecord = withRemoteNotices(storedRecord, takeNotices(), now);
         return runRecord && { runRecord };
       }).catch((error): undefined => {
@@ -201,7 +157,7 @@ export class WorkflowOperations {
     call: WorkflowStoreCall,
   ): Promise<void> {
     const { workflow: { settings: { retention } }, runs, limiters, endNotifier, owners } = this.#dependencies;
-    const updatedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
+    const updatedRun = await this.#updater.update(id, call, async (runRecord, now) => {
       if (runRecord.canceled && (!force || runRecord.ended !== undefined)) return undefined;
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be canceled");
       // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
@@ -267,7 +223,7 @@ export class WorkflowOperations {
     prepare: (run: RunToResume) => RunRecord | undefined | Promise<RunRecord>,
   ): Promise<void> {
     const { runs, owners } = this.#dependencies;
-    const updatedRun = await this.#updateRunRecord(id, call, async (storedRecord, now) => {
+    const updatedRun = await this.#updater.update(id, call, async (storedRecord, now) => {
       const journal = await runs.journal(id, storedRecord);
       const runRecord = await prepare({ id, runRecord: storedRecord, journal, now });
       if (runRecord === undefined) return undefined;
@@ -293,13 +249,18 @@ export class WorkflowOperations {
    * Returns the status of a run. The reason is left out if `status` is exposed, because it may quote any error of a
    * step, which callers outside the mesh must not see.
    */
-  async status({ id }: RunRequest, call: WorkflowStoreCall): Promise<RunStatus> {
-    const storedRun = await this.#dependencies.runs.getExisting(id, call);
+  async status({ id }: RunRequest, ctx: Context): Promise<RunStatus> {
+    const { runs } = this.#dependencies;
+    const storedRun = await runs.getExisting(id, ctx);
+    const view = ctx.values.get(ASKED_VIEW) ?? await readView(runs, storedRun, ctx);
     const openTasks = this.#worker.slots?.executionOf(storedRun)?.openTasks() ?? storedRun.runRecord.open;
     const reason = this.#dependencies.workflow.settings.expose.includes("status")
       ? undefined
       : storedRun.runRecord.reason;
-    return statusOf({ ...storedRun, runRecord: { ...storedRun.runRecord, open: openTasks, reason } });
+    return {
+      ...statusOf({ ...storedRun, runRecord: { ...storedRun.runRecord, open: openTasks, reason } }),
+      ...view && { view: decode(view) },
+    };
   }
 
   /** Waits for the end of a run, for as long as one call may last. */
@@ -324,7 +285,7 @@ export class WorkflowOperations {
     call: WorkflowStoreCall,
   ): Promise<void> {
     const { runs, limiters } = this.#dependencies;
-    const markedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
+    const markedRun = await this.#updater.update(id, call, async (runRecord, now) => {
       if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
         throw ownError(
           "failed_precondition",
@@ -346,33 +307,4 @@ export class WorkflowOperations {
     });
     await deleteRun(runs, markedRun!);
   }
-
-  /** Changes a run record, and retries after a conflict. `decide` returns `undefined` if there is nothing to change. */
-  #updateRunRecord(
-    id: string,
-    call: WorkflowStoreCall,
-    decide: (runRecord: RunRecord, now: number) => RunChange | undefined | Promise<RunChange | undefined>,
-  ): Promise<StoredRunRecord | undefined> {
-    const { runs, system: { clock } } = this.#dependencies;
-    return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
-      const storedRun = await runs.getExisting(id, call);
-      const update = await decide(storedRun.runRecord, Math.floor(clock.wall()));
-      if (update === undefined) return undefined;
-      const revision = await runs.commit(
-        [...runs.replacing(storedRun, update.runRecord), ...update.steps ?? []],
-        call,
-      );
-      if (revision === undefined) return CONFLICT;
-      const updatedRun = { id, runRecord: update.runRecord, revision };
-      if (update.runRecord.ended !== undefined) wakeParent(this.#dependencies, updatedRun);
-      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expectDueRun(update.runRecord.due);
-      return updatedRun;
-    });
-  }
-}
-
-function tooLateError(id: string, { canceled, state }: RunRecord, consequence: string): MuonError {
-  const stateText = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
-  const detail = `The run "${publicId(id)}" ${stateText}, so it ${consequence}`;
-  return ownError("failed_precondition", detail, { reason: "run_ended" });
 }

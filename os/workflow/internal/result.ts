@@ -6,6 +6,7 @@
 
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { maxResultWait, type RunResult } from "../client.ts";
 import type { EngineDependencies } from "./dependencies.ts";
@@ -43,8 +44,7 @@ export async function waitForRunResult(
   ctx: Context,
 ): Promise<RunResult> {
   const { runs, endNotifier, system: { clock } } = dependencies;
-  const maxWait = Math.min(ctx.remaining(), maxResultWait(clock));
-  const deadline = clock.now() + maxWait - Math.min(RESPONSE_MARGIN, maxWait / 5);
+  const deadline = responseDeadlineOf(ctx, clock);
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
   let hasWarned = false;
@@ -91,6 +91,12 @@ export async function waitForRunResult(
   } finally {
     responseController.abort(null);
   }
+}
+
+/** Returns until when a call may wait for a run, on the monotonic clock. That leaves time to send the response. */
+export function responseDeadlineOf(ctx: Context, clock: Clock): number {
+  const maxWait = Math.min(ctx.remaining(), maxResultWait(clock));
+  return clock.now() + maxWait - Math.min(RESPONSE_MARGIN, maxWait / 5);
 }
 
 /** Returns the error that reports a canceled run. */

@@ -56,6 +56,9 @@ const PARENT_FIELD: Field = {
 };
 
 const ANY_VALUE: Field = { expected: "any value", json: {}, accepts: () => true };
+const ANY_OUTPUT: AnySchema = {
+  "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value }) },
+};
 const TEXT_SCHEMA: Json = { type: "string" };
 const NUMBER_SCHEMA: Json = { type: "number" };
 const TEXT_LIST: Json = { type: "array", items: TEXT_SCHEMA };
@@ -63,7 +66,7 @@ const RUN_STATE_SCHEMA: Json = { type: "string", enum: RUN_STATES };
 
 /** Returns the schemas of each operation. */
 export function operationSchemasOf(
-  { input, output, signals }: WorkflowSettings,
+  { input, output, view, signals }: WorkflowSettings,
 ): Record<WorkflowOperation, { readonly input: AnySchema; readonly output?: AnySchema }> {
   const id = RUN_ID.json;
   const runIdSchema = fields({ id: RUN_ID });
@@ -74,6 +77,13 @@ export function operationSchemasOf(
       schema: signals[name],
       json: embed(name, signals[name]),
     });
+  const signalSchema = schemaWithJson(
+    (embed) =>
+      signalNames.length === 1
+        ? signalJson(signalNames[0]!, embed)
+        : { anyOf: signalNames.map((name) => signalJson(name, embed)) },
+    fields({ id: RUN_ID, signal: oneOf(signalNames), data: ANY_VALUE }),
+  );
   return {
     start: {
       input: schemaWithJson(
@@ -81,18 +91,11 @@ export function operationSchemasOf(
         fieldsOrWithParent({ id: RUN_ID, input: ANY_VALUE }),
       ),
     },
-    send: {
-      input: schemaWithJson(
-        (embed) =>
-          signalNames.length === 1
-            ? signalJson(signalNames[0]!, embed)
-            : { anyOf: signalNames.map((name) => signalJson(name, embed)) },
-        fields({ id: RUN_ID, signal: oneOf(signalNames), data: ANY_VALUE }),
-      ),
-    },
+    send: { input: signalSchema },
+    ask: { input: signalSchema, output: schemaWithJson((embed) => embed("view", view), ANY_OUTPUT) },
     cancel: { input: runOrChildSchema },
     resume: { input: runIdSchema },
-    status: { input: runIdSchema, output: schemaWithJson(statusJson) },
+    status: { input: runIdSchema, output: schemaWithJson((embed) => statusJson(embed("view", view))) },
     result: {
       input: runOrChildSchema,
       output: schemaWithJson((embed) =>
@@ -105,6 +108,7 @@ export function operationSchemasOf(
         objectJson({ state: RUN_STATE_SCHEMA }, {
           queued: { type: "boolean" },
           progress: ANY_VALUE.json,
+          view: embed("view", view),
           ended: NUMBER_SCHEMA,
           output: embed("output", output),
           error: objectJson({ status: TEXT_SCHEMA, detail: TEXT_SCHEMA }, {}),
@@ -122,7 +126,7 @@ function fieldsOrWithParent(fieldsByName: Readonly<Record<string, Field>>): AnyS
   return { "~standard": { ...ofCaller["~standard"], validate } };
 }
 
-function statusJson(): Json {
+function statusJson(view: Json): Json {
   const childSchema = objectJson({ workflow: TEXT_SCHEMA, id: TEXT_SCHEMA }, {
     service: TEXT_SCHEMA,
     account: TEXT_SCHEMA,
@@ -141,7 +145,7 @@ function statusJson(): Json {
       open: { type: "array", items: taskSchema },
       unread: TEXT_LIST,
     },
-    { restarts: NUMBER_SCHEMA, ended: NUMBER_SCHEMA, reason: TEXT_SCHEMA, progress: ANY_VALUE.json },
+    { restarts: NUMBER_SCHEMA, ended: NUMBER_SCHEMA, reason: TEXT_SCHEMA, progress: ANY_VALUE.json, view },
   );
 }
 

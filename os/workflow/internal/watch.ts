@@ -1,5 +1,5 @@
 /**
- * Streams the state, the progress and the end of a run. Each item is complete, so a reader that connects again needs no
+ * Streams the state, the progress, the view and the end of a run. Each item is complete, so a reader that connects again needs no
  * id, and any node can serve it.
  *
  * @module
@@ -17,6 +17,7 @@ import { decode, decodeError } from "../replay/journal_entries.ts";
 import { checkRetried, readRunEnd } from "./result.ts";
 import { Wakeup } from "../run/wakeup.ts";
 import { isQueued, progressFieldOf } from "../store/run_record.ts";
+import { readView, viewDigestOf } from "../store/views.ts";
 
 /**
  * The delay between two reads of the run record, in ms. It begins at `first` after each change, and grows to `longest`.
@@ -46,37 +47,57 @@ export async function* watchRun(
     finished.signal,
   );
   let lastJson: string | undefined;
+  const view: KnownView = {};
   for (let pollCount = 1; !ctx.signal.aborted; pollCount++) {
-    const update = await readUpdate(dependencies, id, ctx).catch((error): undefined => {
+    const update = await readUpdate(dependencies, { id, view }, ctx).catch((error): undefined => {
       if (lastJson === undefined || !isUnavailable(error)) throw error;
       // Make the reader connect again if only a new request can succeed, as at a Worker's limit of subrequests.
       if (!isRetryable(error)) throw endlessStreamStoppedError();
     });
-    if (update?.ended !== undefined) return yield update;
-    const json = JSON.stringify(update);
+    if (update?.ended !== undefined) return yield withView(update, view);
+    const json = JSON.stringify([update, view.digest]);
     if (update !== undefined && json !== lastJson) {
       lastJson = json;
       pollCount = 1;
-      yield update;
+      yield withView(update, view);
     }
     const pollDelay = backoff(POLL_DELAY, pollCount);
     await wakeup.wait((raise) => isNotified && update ? undefined : clock.after(pollDelay, raise));
   }
 }
 
-async function readUpdate(dependencies: EngineDependencies, id: string, ctx: Context): Promise<RunUpdate> {
+/** The view that a stream has last read. */
+interface KnownView {
+  digest?: string | undefined;
+  value?: Uint8Array | undefined;
+}
+
+function withView(update: RunUpdate, { value }: KnownView): RunUpdate {
+  return value === undefined ? update : { ...update, view: decode(value) };
+}
+
+/** Reads an item without its view. The view is read into `view`, and only if it has changed, because it may be large. */
+async function readUpdate(
+  dependencies: EngineDependencies,
+  { id, view }: { readonly id: string; readonly view: KnownView },
+  ctx: Context,
+): Promise<RunUpdate> {
   const { runs, workflow: { service }, system: { clock } } = dependencies;
   // Leave out the call's span, or a long stream would add a span to its trace for each poll.
   const call = { service, remaining: (): number => ctx.remaining() };
   const storedRun = await runs.getExisting(id, call);
   const { runRecord } = storedRun;
+  if (runRecord.view?.digest !== view.digest) {
+    view.value = await readView(runs, storedRun, call);
+    view.digest = view.value && viewDigestOf(view.value);
+  }
   const { state, ended } = runRecord;
   const update = { state, ...progressFieldOf(runRecord) };
   if (ended === undefined) return isQueued(runRecord, clock.wall()) ? { ...update, queued: true } : update;
   const runEnd = await readRunEnd(runs, storedRun, call);
   if (runEnd === undefined) {
     await checkRetried(runs, storedRun, call);
-    return await readUpdate(dependencies, id, ctx);
+    return await readUpdate(dependencies, { id, view }, ctx);
   }
   if (state === "done") return { ...update, ended, output: decode(runEnd.value) };
   if (state === "canceled") return { ...update, ended };

@@ -10,6 +10,7 @@ import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import type { WorkflowMethod } from "../../../runtime/server/workflows.ts";
 import { declaredError } from "../../../runtime/server/server.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import { validateOutput } from "../../../runtime/base/schema/declared_part.ts";
 import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
 import type { Flow, RacingFlow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
@@ -26,6 +27,8 @@ import {
   reasonTextOf,
   type SentKeys,
 } from "./journal_entries.ts";
+import type { ViewMark } from "../store/run_record.ts";
+import { viewDigestOf } from "../store/views.ts";
 import { conditionalLogger } from "./first_time_log.ts";
 import { OpenWaits } from "./open_waits.ts";
 import {
@@ -90,6 +93,12 @@ export interface UncaughtError {
   readonly task: Task | undefined;
 }
 
+/** What the method has passed to `flow.show`. */
+export interface ShownView extends Pick<ViewMark, "digest" | "position"> {
+  /** The encoded view, as its schema has returned it. */
+  readonly value: Uint8Array;
+}
+
 /** A task that has not ended. */
 interface PendingTask extends PromiseWithResolvers<unknown> {
   readonly task: Task;
@@ -126,6 +135,10 @@ export class Replay {
    * parked.
    */
   onLateBug: ((reason: string) => void) | undefined;
+  /** The method's latest view. */
+  view: ShownView | undefined;
+  /** The method's views are ignored until it has got this many journal entries, because a later view is stored. */
+  firstViewPosition = 0;
   readonly #options: ReplayOptions;
   readonly #usedNames = new Set<string>();
   readonly #openTasks = new Map<string, PendingTask>();
@@ -142,6 +155,9 @@ export class Replay {
   /** Maps each result of `flow.restart` to its encoded input. */
   readonly #restartInputsByResult = new Map<unknown, Uint8Array>();
   readonly #waits = new OpenWaits();
+  #entryCount = 0;
+  /** What the method has last shown in this tick of the event loop. */
+  #newView: { readonly value: unknown } | undefined;
   #stepEntryCount = 0;
   #now: number;
   #isInMethodTick = false;
@@ -177,6 +193,7 @@ export class Replay {
   apply(journalEntry: JournalEntry, isNew = false): Promise<void> | undefined {
     this.#isNewEntry = isNew;
     if (this.mismatchReason !== undefined) return undefined;
+    this.#entryCount++;
     switch (journalEntry.kind) {
       case "start":
         this.start = journalEntry;
@@ -290,6 +307,29 @@ export class Replay {
     }
     this.#isInMethodTick = false;
     this.#freshPauses.clear();
+    if (this.#newView !== undefined) await this.#takeView(this.#newView.value);
+  }
+
+  #show(value: unknown): void {
+    if (!this.#isInMethodTick) {
+      this.#reportMisuse(`Cannot show a view after other work. ${AWAIT_ONLY_FLOW_HINT}`);
+    } else if (this.#entryCount >= this.firstViewPosition) this.#newView = { value };
+  }
+
+  /** Validates and encodes a view. A wrong view is a bug even if the method has ended since, because a deploy can fix it. */
+  async #takeView(shown: unknown): Promise<void> {
+    const { member, settings: { view: schema } } = this.#options.workflow;
+    const label = `view of ${member}`;
+    this.#newView = undefined;
+    try {
+      const value = encodeValue(
+        schema === undefined ? shown : await validateOutput(schema, shown, label),
+        label,
+      );
+      this.view = { value, digest: viewDigestOf(value), position: this.#entryCount };
+    } catch (error) {
+      this.outcome = { as: "bug", reason: reasonTextOf(error) };
+    }
   }
 
   async #callMethod(input: unknown): Promise<void> {
@@ -345,6 +385,7 @@ export class Replay {
       version,
       log: this.#log,
       now: () => this.#now,
+      show: (view) => this.#show(view),
       step: (name, work, options) =>
         this.#beginTask("step", name, () => createStepTask(name, work, options as StepOptions<unknown>)),
       sleep: (name, time) => this.#beginTask("sleep", name, () => createSleepTask(name, time)),

@@ -8,13 +8,16 @@
 import { decode, type JournalStartEntry } from "../replay/journal_entries.ts";
 import {
   decodeRunRecord,
+  isWaitingToBegin,
   type RunRecord,
   type StoredRunRecord,
   type StoredSignal,
+  wokenRunRecord,
 } from "../store/run_record.ts";
 import { idOfKey, journalIndexOfKey } from "../store/keys.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal, RunStore } from "../store/run_store.ts";
+import { firstViewPositionOf, readView, viewDigestOf } from "../store/views.ts";
 import { RestoredEntries } from "./entries.ts";
 import { LimiterRepair } from "./limiter_repair.ts";
 import { alignWithLastRestart } from "./last_restart.ts";
@@ -50,7 +53,7 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
       const onLoss = (id: string, loss: string): void => options.onLoss(publicId(id), loss);
       const runRecord = await repairRun(
         entries,
-        await alignWithLastRestart(entries, storedRun, options.now),
+        await alignView(entries, await alignWithLastRestart(entries, storedRun, options.now), options.now),
         {
           ...options,
           onLoss,
@@ -77,6 +80,34 @@ async function addIndexKeys(entries: RestoredEntries, storedRun: StoredRunRecord
   for (const step of indexSteps) {
     if (await runs.get(step.key) === undefined) await entries.commit(runs.unchangedStep(storedRun), step);
   }
+}
+
+/**
+ * Lets a live run show its view again, and drops its asks, whose callers are gone. The view, the record and the journal may
+ * each be from another moment.
+ */
+async function alignView(
+  entries: RestoredEntries,
+  storedRun: StoredRunRecord,
+  now: number,
+): Promise<StoredRunRecord> {
+  const { runs } = entries;
+  const { id, runRecord, runRecord: { view, asks, answering, ended, state } } = storedRun;
+  if (ended !== undefined || (view ?? asks ?? answering) === undefined) return storedRun;
+  const [value, { journalEntries }] = await Promise.all([
+    readView(runs, storedRun),
+    runs.journal(id, runRecord),
+  ]);
+  const fits = view?.digest === (value && viewDigestOf(value)) &&
+    firstViewPositionOf(runRecord) <= journalEntries.length;
+  if (fits && !asks?.length && answering === undefined) return storedRun;
+  await entries.commit(...runs.replacing(storedRun, {
+    ...state === "waiting" && !isWaitingToBegin(runRecord) ? wokenRunRecord(runRecord, now) : runRecord,
+    view: fits ? view : { digest: "", position: 0, edition: 0 },
+    asks: undefined,
+    answering: undefined,
+  }));
+  return await runs.read(id) ?? storedRun;
 }
 
 /** Repairs one run. Returns its run record afterwards, or `undefined` if the run is removed. */
@@ -163,15 +194,15 @@ function classifySignals(
 }
 
 /**
- * Removes journals and signals that have no run record. A leftover journal would prevent its id from ever being started
+ * Removes journals, signals and views that have no run record. A leftover journal would prevent its id from ever being started
  * again.
  */
 async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>): Promise<void> {
   const { runs } = entries;
-  for (const area of ["log", "in"] as const) {
+  for (const area of ["log", "in", "view"] as const) {
     for await (const page of entries.pages(runs.keys.of(area))) {
       for (const { key } of page) {
-        const id = idOfKey(key.slice(0, key.lastIndexOf("/")));
+        const id = idOfKey(area === "view" ? key : key.slice(0, key.lastIndexOf("/")));
         if (!ids.has(id)) await entries.commit(runs.unchangedStep({ id, revision: 0 }), { key, value: null });
       }
     }

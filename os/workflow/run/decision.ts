@@ -30,7 +30,7 @@ import {
 } from "./run_records.ts";
 import { expiryEntryOf, planIdleSteps } from "./idle_steps.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
-import { endedSleepsAndWaits, openEntryOf } from "./sleeps_and_waits.ts";
+import { endedSleepsAndWaits, offeredSignalsOf, openEntryOf } from "./sleeps_and_waits.ts";
 
 /** What the owner knows about a run, after all recorded journal entries have been applied to the method. */
 export interface RunSituation {
@@ -330,7 +330,7 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   const pauses = tasks.filter(isSleepOrWait);
   // End only one sleep or wait per commit, because the method may then wait for a signal that arrived before the next
   // sleep or wait ended.
-  const [endedPause] = endedSleepsAndWaits(pauses, runRecord.inbox, now);
+  const [endedPause] = endedSleepsAndWaits(pauses, offeredSignalsOf(runRecord, now), now);
   const unopenedPauses = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
   const openEntries = [...unopenedPauses.map((pause) => openEntryOf(pause, now)), ...limitEntries];
   const calls = tasks.filter((task) => task.type === "call");

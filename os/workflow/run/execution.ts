@@ -8,20 +8,16 @@
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { captureContext } from "../../../runtime/base/system/async_context.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
-import type { KvEntry, KvStep } from "../../store/kv.ts";
+import type { KvStep } from "../../store/kv.ts";
 import { onFaultOf, requiresDeliberateErrors } from "../internal/dependencies.ts";
 import { performRemoteTask, startingEntriesOf } from "../remote/remote_children.ts";
-import {
-  decode,
-  type JournalEntry,
-  type JournalTaskEntry,
-  WORKFLOW_ERROR_ID,
-} from "../replay/journal_entries.ts";
+import { type JournalEntry, type JournalTaskEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
-import type { RunRecord, StoredSignal, UnreadSignal } from "../store/run_record.ts";
+import { liveAsksOf } from "../store/asks.ts";
+import { isAsk, type RunRecord, type UnreadSignal } from "../store/run_record.ts";
 import { PAUSE_FLAG_LIFETIME } from "../store/pause_flag.ts";
-import { dropSignalDataStep } from "../store/restarts.ts";
+import { firstViewPositionOf } from "../store/views.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
 import { type AttemptScope, RunningAttempt } from "./attempt.ts";
@@ -36,11 +32,13 @@ import {
   type MethodConclusion,
 } from "./decision.ts";
 import { activeRunRecord, blockedRunRecord, changesRunRecord, runRecordAfter } from "./run_records.ts";
+import { readReceivedSignal } from "./received_signals.ts";
 import { logRunRelease } from "./release_log.ts";
 import { createMethodTickRunner } from "./method_ticks.ts";
 import { LostRun, type RunClaim, RunOwnership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
 import { planRunBlock } from "./uncaught_faults.ts";
+import { type ViewCommit, viewCommitOf } from "./view_commits.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
@@ -113,6 +111,7 @@ export class Execution {
     });
     this.#replay.onLateBug = (reason) => void this.#blockForLateBug(reason);
     this.#replay.mismatchReason = journal.damage;
+    this.#replay.firstViewPosition = firstViewPositionOf(claim.runRecord);
   }
 
   /** Resolves when the journal has been replayed, or this node has released the run. */
@@ -257,10 +256,15 @@ export class Execution {
       return void await ownership.retryWhileStoreIsDown((storeCallOptions) => pause.read(storeCallOptions));
     }
     for (const step of decision.stepsToBegin ?? []) if (ownership.isSure()) this.#beginStep(step);
+    const hasViewCommit = this.#viewCommit() !== undefined;
+    // Commit a view first if the decision has no commit of its own yet, because the caller of an ask may wait for it.
+    if (hasViewCommit && (decision.childTask !== undefined || decision.blocksForThrown)) {
+      return void await this.#record({}, runRecordAfter(this.runRecord, replay, {}));
+    }
     if (decision.childTask?.service !== undefined) return await this.#runRemoteTask(decision.childTask, now);
     if (decision.childTask !== undefined) return await this.#runChildTask(decision.childTask, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
-    const mustWriteRecord = changesRunRecord(this.runRecord, replay, decision) ||
+    const mustWriteRecord = hasViewCommit || changesRunRecord(this.runRecord, replay, decision) ||
       ownership.untilRenewal() <= 0 || this.#untilProgressIsDue() <= 0 ||
       (this.#newProgress !== undefined && Boolean(decision.journalEntries?.length));
     const runRecord = decision.recordOnRelease ??
@@ -275,6 +279,11 @@ export class Execution {
       pause.isPaused ? PAUSE_FLAG_LIFETIME : Infinity,
     );
     await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(delay)), raise));
+  }
+
+  #viewCommit(): ViewCommit | undefined {
+    const run = { id: this.#id, runRecord: this.runRecord, replay: this.#replay };
+    return viewCommitOf(this.#options.dependencies.runs, run);
   }
 
   /** Returns the time until a new progress must be recorded, in ms. */
@@ -419,31 +428,34 @@ export class Execution {
   /** Commits journal entries and a run record. Returns `false` if nothing is recorded, so that the owner must decide again. */
   async #record(
     { journalEntries: decidedEntries = [], receivedSignal }: Decision,
-    runRecord: RunRecord | undefined,
+    decidedRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
   ): Promise<boolean> {
-    const { endNotifier, workflow: { settings: { retention } }, system: { clock } } =
-      this.#options.dependencies;
+    const { endNotifier, system: { clock } } = this.#options.dependencies;
     const { batchCount } = this.#ownership.size;
     const journalEntries = [...decidedEntries];
-    const steps = [...extraSteps];
+    const viewCommit = decidedRecord && this.#viewCommit();
+    const steps = [...extraSteps, ...viewCommit?.steps ?? []];
     if (receivedSignal !== undefined) {
-      const entry = await this.#readSignalEntry(receivedSignal);
-      const value = entry && decode<StoredSignal>(entry.value).value;
-      if (value === undefined) {
-        this.#replay.mismatchReason =
-          `The data of the signal "${receivedSignal.signal}" is missing in the store`;
-        return false;
-      }
-      journalEntries.push({ ...journalEntries.pop()!, value });
-      if (this.runRecord.restarts !== undefined) {
-        steps.push(dropSignalDataStep(entry!, { spentBy: batchCount, retention }));
-      }
+      const received = await this.#readSignal(receivedSignal);
+      if (received === undefined) return false;
+      journalEntries.push({ ...journalEntries.pop()!, value: received.value });
+      steps.push(...received.steps);
     }
+    const hadAsks = (this.runRecord.asks ?? this.runRecord.answering) !== undefined;
+    const runRecord = decidedRecord && (hadAsks || viewCommit)
+      ? {
+        ...decidedRecord,
+        ...viewCommit?.fields,
+        ...receivedSignal && isAsk(receivedSignal) && { answering: receivedSignal.digest },
+        asks: liveAsksOf(decidedRecord, clock.wall()),
+      }
+      : decidedRecord;
     const usageBefore = journalUsageOf(this.#ownership.size);
     const progress = this.#newProgress;
     const recordWithProgress = runRecord && progress !== undefined ? { ...runRecord, progress } : runRecord;
     if (!await this.#ownership.commit({ journalEntries, runRecord: recordWithProgress, steps })) return false;
+    if (hadAsks) endNotifier.notifyAsks(this.#id);
     if (recordWithProgress !== runRecord) {
       this.#progressRecordedAt = clock.now();
       if (this.#newProgress === progress) this.#newProgress = undefined;
@@ -476,10 +488,21 @@ export class Execution {
     return true;
   }
 
-  #readSignalEntry({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
-    const { runs } = this.#options.dependencies;
-    const key = runs.keys.under("in", this.#id) + digest;
-    return this.#ownership.retryWhileStoreIsDown((storeCallOptions) => runs.get(key, storeCallOptions));
+  /** Reads a signal for the commit that takes it. If its data is missing, an ask is dropped, and a sent signal blocks the run. */
+  async #readSignal(signal: UnreadSignal): ReturnType<typeof readReceivedSignal> {
+    const { runRecord } = this;
+    const run = { id: this.#id, runRecord, batchCount: this.#ownership.size.batchCount, signal };
+    const received = await this.#ownership.retryWhileStoreIsDown((storeCallOptions) =>
+      readReceivedSignal(this.#options.dependencies, run, storeCallOptions)
+    );
+    if (received !== undefined) return received;
+    if (isAsk(signal)) {
+      await this.#record({}, {
+        ...runRecord,
+        asks: runRecord.asks!.filter((ask) => ask !== signal),
+      });
+    } else this.#replay.mismatchReason = `The data of the signal "${signal.signal}" is missing in the store`;
+    return undefined;
   }
 
   /** Abandons running attempts. Their results are not recorded, so their steps run again without losing an attempt. */

@@ -157,12 +157,13 @@ export class RunOwnership {
       await this.#commit(
         change,
         await this.retryWhileStoreIsDown(async (storeCallOptions) => [
+          ...change.steps ?? [],
           ...await limiters.prepareExit(this.runRecord),
           ...await parentNotificationSteps(this.#runs, runRecord, storeCallOptions),
         ]),
       );
     if (gate !== undefined) return limiters.commitExclusively(gate, commitEnd);
-    if (parent === undefined) return this.#commit(change, []);
+    if (parent === undefined) return this.#commit(change, change.steps ?? []);
     return this.#runs.store.keyMutexes.run(
       this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id),
       commitEnd,

@@ -7,7 +7,7 @@
 import { isTryEntry, type JournalEntry } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
 import { describeTask, type Task } from "../replay/tasks.ts";
-import { type RunRecord, toDueTime, type UnreadSignal } from "../store/run_record.ts";
+import { MAX_LISTED_OPEN_TASKS, type RunRecord, toDueTime, type UnreadSignal } from "../store/run_record.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /** The journal entries that one commit records. */
@@ -18,8 +18,6 @@ export interface EntriesToRecord {
   readonly receivedSignal?: UnreadSignal | undefined;
 }
 
-/** The maximum number of open tasks that a run record lists. */
-export const MAX_LISTED_OPEN_TASKS = 100;
 /** The first and the longest delay until a blocked run is tried again, in ms. */
 const BLOCKED_RETRY_DELAY = { first: 60_000, longest: 3_600_000 } as const;
 
@@ -111,6 +109,7 @@ export function runRecordAfter(
     ...progressFieldsAfter(runRecord, replay, journalEntries),
     ...journalEntries[0]?.kind === "undo" && { reason: journalEntries[0].reason, open: undefined },
     inbox: runRecord.inbox.filter((signal) => signal !== receivedSignal),
+    asks: runRecord.asks?.filter((ask) => ask !== receivedSignal),
   };
 }
 

@@ -6,7 +6,8 @@
 
 import type { JournalTaskEntry } from "../replay/journal_entries.ts";
 import type { SleepOrWait } from "../replay/tasks.ts";
-import type { UnreadSignal } from "../store/run_record.ts";
+import { liveAsksOf } from "../store/asks.ts";
+import type { RunRecord, UnreadSignal } from "../store/run_record.ts";
 
 /** A sleep or wait that is over. */
 export interface EndedSleepOrWait {
@@ -16,6 +17,13 @@ export interface EndedSleepOrWait {
   readonly endedAt: number;
   /** The signal that the wait receives. @default {the deadline has passed} */
   readonly receivedSignal?: UnreadSignal;
+}
+
+/** Returns the unread signals and the asks of a run, oldest first. The unread signals keep their order. */
+export function offeredSignalsOf(runRecord: RunRecord, now: number): readonly UnreadSignal[] {
+  return (liveAsksOf(runRecord, now) ?? []).reduce((signals, ask) => {
+    return signals.toSpliced(signals.findLastIndex(({ time }) => time <= ask.time) + 1, 0, ask);
+  }, runRecord.inbox);
 }
 
 /**

@@ -47,7 +47,10 @@ export async function prepareDeletionCommit(
   const isLastCommit = pages.every((page) => page.length < DELETIONS_PER_COMMIT);
   const runRecord = isLastCommit ? undefined : { ...stored.runRecord, deleting: true as const };
   const deletions = pages.flat().map(({ key }): KvStep => ({ key, value: null }));
-  const { remoteParent, isReleased = false } = stored.runRecord;
+  const { remoteParent, isReleased = false, view } = stored.runRecord;
+  if (isLastCommit && view !== undefined) {
+    deletions.push({ key: runs.keys.of("view", stored.id), value: null });
+  }
   const closingSteps = isLastCommit && remoteParent !== undefined
     ? [closingStep(runs, remoteParent, { reason: "lost", hasParentMovedOn: isReleased })]
     : [];

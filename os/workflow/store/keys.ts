@@ -9,6 +9,8 @@ export type WorkflowKeyArea =
   | "run"
   | "log"
   | "in"
+  | "ask"
+  | "view"
   | "due"
   | "blocked"
   | "failed"
@@ -54,8 +56,8 @@ export class WorkflowKeys {
     return `muon.flow/${area}/${this.#workflowPath}/${escapeKeyPart(id)}`;
   }
 
-  /** Returns the key prefix of a run's journal (`log`) or signals (`in`), or of a limiter's queue. */
-  under(area: "log" | "in" | "queue", id: string): string {
+  /** Returns the key prefix of a run's journal (`log`), signals (`in`) or asks, or of a limiter's queue. */
+  under(area: "log" | "in" | "ask" | "queue", id: string): string {
     return `${this.of(area, id)}/`;
   }
 

@@ -26,9 +26,17 @@ type RestartInfo = Readonly<Record<"index" | "revision" | "retention", number>>;
  */
 export function dropSignalDataStep(
   { key, value }: Pick<KvEntry, "key" | "value">,
+  spent: Readonly<Record<"spentBy" | "retention", number>>,
+): KvStep {
+  return spentSignalStep({ key, digest: decode<StoredSignal>(value).digest }, spent);
+}
+
+/** Returns the step that stores a received signal without its data, as {@link dropSignalDataStep} does. */
+export function spentSignalStep(
+  { key, digest }: Readonly<Record<"key" | "digest", string>>,
   { spentBy, retention }: Readonly<Record<"spentBy" | "retention", number>>,
 ): KvStep {
-  const consumedSignal: StoredSignal = { digest: decode<StoredSignal>(value).digest, spentBy };
+  const consumedSignal: StoredSignal = { digest, spentBy };
   return { key, value: encode(consumedSignal), ...retention <= MAX_TTL && { ttl: Math.ceil(retention) } };
 }
 

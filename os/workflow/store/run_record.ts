@@ -22,6 +22,26 @@ export interface UnreadSignal {
   readonly time: number;
 }
 
+/** A signal that an `ask` offers to a run. Its `digest` leads to a `StoredAsk`. */
+export interface PendingAsk extends UnreadSignal {
+  /** When the call ends. From then on, the run does not take the signal. */
+  readonly until: number;
+  /** The digest of the data as it was sent. */
+  readonly data: string;
+  /** Identifies the latest call that has made this offer. */
+  readonly caller: string;
+}
+
+/** Describes the stored view of a run. */
+export interface ViewMark {
+  /** The digest of the encoded view. */
+  readonly digest: string;
+  /** How many journal entries the method had got when it showed the view. */
+  readonly position: number;
+  /** The sum of the run's restarts and rewrites at that time. */
+  readonly edition: number;
+}
+
 /** The stored data of a signal. It stays in the store as long as its run, so that a repeated `send` is recognized. */
 export interface StoredSignal {
   /**
@@ -162,6 +182,12 @@ export interface RunRecord extends RunExplanation {
   readonly input: string;
   /** The unread signals, oldest first. */
   readonly inbox: readonly UnreadSignal[];
+  /** The signals that callers of `ask` offer, oldest first. They are not in `inbox`, because they must never stay unread. */
+  readonly asks?: readonly PendingAsk[] | undefined;
+  /** The digest of the ask that the last journal entry has taken, until a commit has the view after that entry. */
+  readonly answering?: string | undefined;
+  /** Set if the method has shown a view. */
+  readonly view?: ViewMark | undefined;
   /**
    * When a node must next handle the run: at the expiry of its lease, at its next deadline, to notify its parent, or for its deletion.
    * @default {never}
@@ -220,6 +246,8 @@ export interface StoredRunRecord {
 const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
 /** A further offset that they have added if the run's steps have new keys. */
 const NEW_KEYS_OFFSET = 4e15;
+/** The maximum number of open tasks that a run record lists. */
+export const MAX_LISTED_OPEN_TASKS = 100;
 /** After this many takeovers, the run is suspected of crashing its nodes. A node executes only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
@@ -278,6 +306,11 @@ function splitVersion(versionWithOffsets: number): Pick<RunRecord, "version" | "
   const version = versionWithOffsets % NEW_KEYS_OFFSET;
   const format = ([3, 2] as const).find((format) => version > VERSION_OFFSETS[format]);
   return format === undefined ? { version } : { version: version - VERSION_OFFSETS[format], format };
+}
+
+/** Whether an `ask` offers a signal. */
+export function isAsk(signal: UnreadSignal): signal is PendingAsk {
+  return "until" in signal;
 }
 
 /** Whether a run has not begun since its start or its retry. Under a limit, only its limiter may make such a run due. */

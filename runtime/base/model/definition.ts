@@ -6,7 +6,7 @@
  */
 
 import { fromProblem, type ReadFrom, type RecordOptions } from "./event.ts";
-import type { Context } from "./context.ts";
+import type { Context, Values } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
 import { type Status, textOf, valueText } from "./errors.ts";
 import type { Interceptor } from "./interceptor.ts";
@@ -23,8 +23,18 @@ export interface EndpointDefinition extends Endpoint {
   /** Interceptors for its calls and streams, outermost first. They run inside the interceptors of the service. */
   readonly interceptors?: readonly Interceptor[];
   /** Handles its calls, if the implementation has no member for it, as for the endpoints of a workflow. */
-  readonly addedHandler?: (input: unknown, context: Context) => unknown;
+  readonly addedHandler?: (input: unknown, context: Context, callAsCaller: CallAsCaller) => unknown;
 }
+
+/**
+ * Calls another method of the same service as the present caller, through all interceptors of that method.
+ *
+ * @param call `values` are the first values of that call.
+ */
+export type CallAsCaller = (
+  member: string,
+  call: { readonly input: unknown; readonly values: Values },
+) => unknown;
 
 /** One subscription of a service. */
 export interface SubscriptionDefinition extends RecordOptions {
@@ -138,7 +148,9 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   /** Whether `contract` or `proto` has made it. It then lacks what only the server has, such as `once`. @default {false} */
   readonly isContract?: boolean;
   /** The workflows of a contract, which its class must have. @default {none} */
-  readonly workflows?: Readonly<Record<string, Pick<Endpoint, "input" | "output">>>;
+  readonly workflows?: Readonly<
+    Record<string, Pick<Endpoint, "input" | "output"> & { readonly view?: Endpoint["output"] }>
+  >;
 }
 
 /** A definition and the object that implements it. */

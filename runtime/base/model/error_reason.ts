@@ -40,6 +40,8 @@ export type ErrorReason =
   | "stream_reset"
   /** A run has ended, so it takes no signal, and cannot be canceled or resumed. */
   | "run_ended"
+  /** A run has refused an ask, because it does not wait for that signal. */
+  | "run_not_waiting"
   /** muon has raised the error, although its `id` does not say so, and no other reason applies. */
   | "refused"
   /** The message of an internal error was replaced with a generic one, for a caller from outside the mesh. */

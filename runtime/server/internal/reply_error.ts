@@ -48,7 +48,7 @@ export function isOfInnerCall(error: MuonError): boolean {
  * - `notProcessed` is removed, because the handler did run.
  * - The `TypeError` for a string that is not a valid key becomes `invalid_argument`.
  * - If the error comes from a call that the handler made, the caller learns only whether a retry may help. The
- *   exceptions are errors that this method also declares, the statuses in `passOn`, and a run that has ended.
+ *   exceptions are errors that this method also declares, the statuses in `passOn`, and a run that has ended or refuses an ask.
  *
  * @param thrown What the handler threw.
  * @param from The endpoint, and whether the caller's own call is over.
@@ -145,10 +145,11 @@ function errorToPassOn(
     : declared !== undefined;
   if (!isHandlerResponse) return undefined;
   if (passOn?.includes(thrown.status) !== true) {
-    // A run may end at any moment, so a handler cannot avoid this error. Its text stays here, because it has the run's id.
-    return errorReason(thrown) === "run_ended"
-      ? ownError(thrown.status, "The run has ended", { id: service, cause: thrown })
-      : undefined;
+    // A run may go on at any moment, so a handler cannot avoid these errors. Their texts stay here, because they have the run's id.
+    const reason = errorReason(thrown);
+    if (reason !== "run_ended" && reason !== "run_not_waiting") return undefined;
+    const text = reason === "run_ended" ? "The run has ended" : "The run does not wait for this signal";
+    return ownError(thrown.status, text, { id: service, cause: thrown });
   }
   const details = thrown.details?.filter(({ type }) => type !== DECLARED_ERROR_DETAIL) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };

@@ -13,7 +13,7 @@ import {
 import { typeOf } from "../../codec/codec.ts";
 import { CallStats } from "../../base/model/call_stats.ts";
 import { RecentCounts } from "../../base/model/recent_counts.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../../base/model/definition.ts";
+import type { CallAsCaller, EndpointDefinition, ServiceDefinition } from "../../base/model/definition.ts";
 import { errorsProblem, passOnProblem } from "../../base/model/error_options.ts";
 import { isPromise, isStream } from "../../base/util/async.ts";
 import { MappedStream } from "../../base/util/map_stream.ts";
@@ -24,7 +24,7 @@ import type { Context } from "../../base/model/context.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { interceptOnServer } from "./copied_calls.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
-import type { ServerCall } from "../server_call.ts";
+import { ORIGINAL, type ServerCall } from "../server_call.ts";
 import { streamInput } from "./stream_input.ts";
 import { type ServedUpload, servedUploadOf } from "./upload_input.ts";
 
@@ -106,7 +106,10 @@ export function serviceEntry(
   const endpoints = new Map<string, TableEntry>();
   for (const endpoint of definition.endpoints) {
     refuse(interceptorsProblem(endpoint) ?? errorsProblem(endpoint), `member "${endpoint.member}": `);
-    const method = endpoint.addedHandler ?? memberOf(definition, implementation, endpoint.member);
+    const { addedHandler } = endpoint;
+    const method = addedHandler === undefined
+      ? memberOf(definition, implementation, endpoint.member)
+      : (input: unknown, context: Context) => addedHandler(input, context, callerOf(context, endpoints));
     const interceptors = [
       ...options.interceptors ?? [],
       ...definition.interceptors ?? [],
@@ -125,6 +128,15 @@ export function serviceEntry(
     });
   }
   return { definition, endpoints, unknown: new CallStats() };
+}
+
+function callerOf(context: Context, endpoints: ReadonlyMap<string, TableEntry>): CallAsCaller {
+  return (member, call) => {
+    const { definition, handle } = [...endpoints.values()].find((entry) =>
+      entry.definition.member === member
+    )!;
+    return handle((context as ServerCall)[ORIGINAL].read().toOther(definition, call));
+  };
 }
 
 /**
