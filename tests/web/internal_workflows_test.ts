@@ -1,6 +1,7 @@
 /** A workflow that does not state `perAccount` is closed at every entry point, and the option is never lost silently. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { z } from "zod";
 import { cloudflare } from "../../edge/cloudflare/mod.ts";
 import {
   contract,
@@ -9,6 +10,7 @@ import {
   fetchHandler,
   jsonLogger,
   Method,
+  MuonError,
   Service,
   SILENT,
   system,
@@ -312,4 +314,66 @@ test("no caller of a site or a gateway can name a parent", async () => {
     await assert.rejects(run("new").status(), { status: "not_found" });
     assert.equal((await run("child").status()).state, "waiting");
   }
+});
+
+test("an ask returns the view only to a caller whom the site or gateway lets call status", async () => {
+  const signals = { bid: z.number() };
+  async function auction(flow) {
+    for (let n = 0;; n++) flow.show({ best: (await flow.wait(`${n}`, "bid")).data });
+  }
+  @Service("shop")
+  class Auctions {
+    @Workflow({
+      perAccount: false,
+      signals,
+      http: { ask: "POST /open/:id/:signal", status: "GET /open/:id" },
+    })
+    open(_, flow) {
+      return auction(flow);
+    }
+
+    @Workflow({ perAccount: false, signals, http: { ask: "POST /sealed/:id/:signal" } })
+    sealed(_, flow) {
+      return auction(flow);
+    }
+
+    @Workflow({
+      perAccount: false,
+      signals,
+      http: { ask: "POST /left/:id/:signal", status: "GET /left/:id" },
+    })
+    left(_, flow) {
+      return auction(flow);
+    }
+
+    @Workflow({ perAccount: false, signals, expose: ["send", "status"] })
+    plain(_, flow) {
+      return auction(flow);
+    }
+  }
+  const authorize = ({ header, method }) =>
+    method === "openStatus" && header("x-role") !== "admin"
+      ? assert.fail(new MuonError("permission_denied", "no"))
+      : { name: "ada" };
+  const web = defineWeb({ expose: "shop,!shop.leftStatus" });
+  await using site = await publicDoor([Auctions], { web });
+  await using gateway = await testGateway({ mesh: site.service, web, authorize, expect: ["shop"] });
+  await using inCode = await fetchDoor((request, peer) => gateway.fetch(request, { peer }));
+  const auctions = workflows(site.service, "shop");
+  for (const name of ["open", "sealed", "left", "plain"]) await auctions[name]("1").start();
+  for (const door of [site, inCode]) {
+    const post = async (path, body, role = "admin") => {
+      const headers = { ...JSON_TYPE, "x-role": role, "muon-may-read-view": "true" };
+      const { status, text } = await door.send(`POST ${path}`, { headers, body: JSON.stringify(body) });
+      return status < 300 ? text : status;
+    };
+    assert.equal(await post("/open/1/bid", 5), '{"best":5}');
+    assert.deepEqual(
+      [await post("/open/1/bid", 6, "guest"), await post("/sealed/1/bid", 7), await post("/left/1/bid", 8)],
+      [door === site ? '{"best":6}' : "", "", ""],
+    );
+    assert.equal(await post("/shop/plainAsk", { id: "1", signal: "bid", data: 9 }), 404);
+    assert.deepEqual((await auctions.sealed("1").status()).view, { best: 7 });
+  }
+  assert.deepEqual(await auctions.sealed("1").ask("bid", 10), { best: 10 });
 });
