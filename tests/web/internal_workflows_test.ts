@@ -1,6 +1,7 @@
 /** A workflow that does not state `perAccount` is closed at every entry point, and the option is never lost silently. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { Hono } from "hono";
 import { z } from "zod";
 import { cloudflare } from "../../edge/cloudflare/mod.ts";
 import {
@@ -346,6 +347,15 @@ test("an ask returns the view only to a caller whom the site or gateway lets cal
       return auction(flow);
     }
 
+    @Workflow({
+      perAccount: false,
+      signals,
+      http: { ask: "POST /watched/:id/:signal", status: "GET /admin/:id" },
+    })
+    watched(_, flow) {
+      return auction(flow);
+    }
+
     @Workflow({ perAccount: false, signals, expose: ["send", "status"] })
     plain(_, flow) {
       return auction(flow);
@@ -355,12 +365,16 @@ test("an ask returns the view only to a caller whom the site or gateway lets cal
     method === "openStatus" && header("x-role") !== "admin"
       ? assert.fail(new MuonError("permission_denied", "no"))
       : { name: "ada" };
-  const web = defineWeb({ expose: "shop,!shop.leftStatus" });
+  const app = new Hono().use((_, next) => next()).use(
+    "/admin/*",
+    (c, next) => c.req.header("x-key") ? next() : c.body(null, 401),
+  );
+  const web = defineWeb({ app, expose: "shop,!shop.leftStatus" });
   await using site = await publicDoor([Auctions], { web });
   await using gateway = await testGateway({ mesh: site.service, web, authorize, expect: ["shop"] });
   await using inCode = await fetchDoor((request, peer) => gateway.fetch(request, { peer }));
   const auctions = workflows(site.service, "shop");
-  for (const name of ["open", "sealed", "left", "plain"]) await auctions[name]("1").start();
+  for (const name of ["open", "sealed", "left", "watched", "plain"]) await auctions[name]("1").start();
   for (const door of [site, inCode]) {
     const post = async (path, body, role = "admin") => {
       const headers = { ...JSON_TYPE, "x-role": role, "muon-may-read-view": "true" };
@@ -372,6 +386,7 @@ test("an ask returns the view only to a caller whom the site or gateway lets cal
       [await post("/open/1/bid", 6, "guest"), await post("/sealed/1/bid", 7), await post("/left/1/bid", 8)],
       [door === site ? '{"best":6}' : "", "", ""],
     );
+    assert.equal(await post("/watched/1/bid", 9), "");
     assert.equal(await post("/shop/plainAsk", { id: "1", signal: "bid", data: 9 }), 404);
     assert.deepEqual((await auctions.sealed("1").status()).view, { best: 7 });
   }

@@ -286,6 +286,7 @@ export class Dispatcher {
   async #admitAsk(request: BareRequest, context: DispatchContext, ask: ExposedMethod): Promise<Passed> {
     const { admission, backend: { routes } } = this.settings;
     const admit = (method: ExposedMethod): unknown =>
+      context.sharesMiddlewareOf?.(method) !== false &&
       admission.admit(request, context.peer, { ...method, isCounted: true });
     return await withViewPermission(await this.#admitRequest(request, context, ask), ask, { routes, admit });
   }

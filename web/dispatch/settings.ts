@@ -61,6 +61,8 @@ export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" |
   readonly isUpgrade?: boolean;
   /** Returns whether the request has passed through the middleware of a method. @default {there is no middleware} */
   readonly hasPassedMiddlewareOf?: (method: ExposedMethod) => boolean;
+  /** Returns whether all middleware of another method also applies to the request. @default {there is no middleware} */
+  readonly sharesMiddlewareOf?: (method: ExposedMethod) => boolean;
   /**
    * The caching route lookup from {@link MethodRouter.routeFinder}, if the request's route was already looked up.
    * @default {it was not}

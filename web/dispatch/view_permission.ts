@@ -17,7 +17,7 @@ export function isAsk({ method }: ExposedMethod): boolean {
 /**
  * Adds the permission to read the view to an admitted ask, if `status` is exposed and admits the caller.
  *
- * @param site `admit` throws if the caller may not call a method.
+ * @param site `admit` throws or returns `false` if the caller may not call a method.
  */
 export async function withViewPermission(
   caller: Passed,
@@ -27,7 +27,7 @@ export async function withViewPermission(
   const status = routes.find(ask.service, ask.member.replace(/Ask$/, "Status"));
   if (status === undefined) return caller;
   try {
-    await admit(status);
+    if (await admit(status) === false) return caller;
   } catch {
     return caller;
   }

@@ -23,10 +23,10 @@ import { withPrefix } from "../../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../../routing/routes.ts";
 import { DOWNLOAD_POLICY_HEADER } from "./final_headers.ts";
 import { appNotFoundResponse, type RespondOptions, setHonoResponse } from "./hono_response.ts";
-import type { HonoDispatch, MatchedRoute, Matches } from "./last_route.ts";
+import { appRoutesAt, type HonoDispatch, type MatchedRoute, type Matches } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
-import type { WebOptions } from "../options.ts";
+import type { HonoApp, WebOptions } from "../options.ts";
 import { copyRequestWith, type MiddlewareView, withoutBodyHeaders } from "../../routing/middleware_view.ts";
 import { isPreflight, type RequestChecks } from "./request_checks.ts";
 import { SharedBody } from "./shared_body.ts";
@@ -34,6 +34,7 @@ import type { CallProgress } from "./typed_refusal.ts";
 
 /** The settings that the {@link LastHandler} objects of all requests to a site share. */
 export interface LastHandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
+  readonly app: HonoApp;
   readonly dispatcher: Dispatcher;
 }
 
@@ -163,6 +164,7 @@ export class LastHandler implements HonoDispatch {
         corsFor: (origin) => middlewareCorsOf(context, origin),
         metadata: this.metadataOf(context),
         hasPassedMiddlewareOf: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
+        sharesMiddlewareOf: (method) => this.#sharesMiddlewareOf(method, passedRequest),
         unserved: () => void (isUnserved = true),
         onCall: requestContext.onCall,
       },
@@ -260,6 +262,19 @@ export class LastHandler implements HonoDispatch {
 
   #routeAt({ method }: Request, path: string): ReturnType<RouteFinder> {
     return this.appRequest.routeAt(method === "HEAD" ? "GET" : method, path);
+  }
+
+  /** Whether all middleware that a request for another method would meet, with the same parameters, matches this request. */
+  #sharesMiddlewareOf(method: ExposedMethod, request: Request): boolean {
+    const { app, router: { prefix } } = this.#site;
+    const parameters = this.#matchOf(request)?.parameters ?? {};
+    const path = method.route?.path.replaceAll(
+      /:(\w+)/g,
+      (_, name) => encodeURIComponent(parameters[name] ?? name),
+    );
+    const passed = appRoutesAt(app, request.method, pathOf(request));
+    return appRoutesAt(app, method.route?.method ?? "POST", withPrefix(prefix, path ?? namePathOf(method)))
+      .every((route) => passed.includes(route));
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */

@@ -147,6 +147,12 @@ export function appPatternOf(app: HonoApp, { req: { method, path } }: Context): 
   return matches.find(isOwnRoute)?.[0][1].path ?? "/*";
 }
 
+/** Returns the middleware and the routes of the application that match a request. */
+export function appRoutesAt(app: HonoApp, method: string, path: string): readonly object[] {
+  const [matches] = (app.router as LastRouteRouter).match(method, path);
+  return matches.map((match) => match[0][1]).filter((route) => originalHandlerOf(route) !== lastRoute);
+}
+
 /**
  * A Hono router that wraps the application's own router. It leaves the matching to that router, and gives each request
  * its own copy of the last route.
