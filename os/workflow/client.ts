@@ -35,6 +35,7 @@ import type {
   RunStatus,
   RunUpdate,
 } from "./flow.ts";
+import type { RunFinder } from "./inspect/list_call.ts";
 import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
@@ -158,7 +159,7 @@ type RunOf<F> = F extends (input: infer I, flow: never) => infer R ? WorkflowRun
 type RunOptionsOrIndex = RunOptions | number & RunOptions;
 
 /**
- * What {@link workflows} returns: the workflows of a service class. Each workflow is a function that takes an id and
+ * The workflows of a service class, as {@link workflows} returns them. Each workflow is a function that takes an id and
  * returns the handle to that run.
  */
 export type Workflows<T> = {
@@ -167,6 +168,9 @@ export type Workflows<T> = {
     options?: RunOptionsOrIndex,
   ) => RunOf<T[K]>;
 };
+
+/** The `list` and `count` of each workflow. They are not part of {@link Workflows}, so that a fake need not have them. */
+export type RunFinders<T> = { readonly [K in keyof Workflows<T>]: RunFinder };
 
 /** What {@link workflows} returns in a workflow's method: the workflows that `flow.call` can start as children. */
 type RemoteWorkflows<T> = {
@@ -280,7 +284,7 @@ export function workflows<T>(
   caller: Caller,
   contract: ServiceContract & { readonly workflows: object; readonly "~workflows"?: T },
   options?: ClientOptions,
-): Workflows<T>;
+): Workflows<T> & RunFinders<T>;
 /**
  * Returns the workflows of a service. Like a client, it needs only an `import type` of the class.
  *
@@ -297,7 +301,7 @@ export function workflows<T>(
   caller: Caller,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
-): Workflows<T>;
+): Workflows<T> & RunFinders<T>;
 export function workflows<T>(
   caller: Caller | Pick<Flow, "step">,
   service: string | ServiceContract<T>,
@@ -307,6 +311,7 @@ export function workflows<T>(
   const target = definition?.isContract ? workflowEndpointsOf(definition) : service;
   if ("step" in caller) return remoteWorkflowsOf(target as string | ServiceDefinition, options);
   const endpoints = caller.client<unknown>(target, options) as unknown as Endpoints;
+  const serviceName = typeof service === "string" ? service : service.name;
   const runOf = (
     workflow: string,
     id: string,
@@ -341,8 +346,7 @@ export function workflows<T>(
       checkOptionNames(options, { names: ["signal", "timeout"], of: request.action });
       refuseChangeOfRuns(request.action, workflow);
       const { changeAsOperator } = await loadOperatorCalls(caller);
-      const name = typeof service === "string" ? service : service.name;
-      await changeAsOperator(caller, { ...request, service: name, workflow, id, account }, options);
+      await changeAsOperator(caller, { ...request, service: serviceName, workflow, id, account }, options);
     };
     return {
       id,
@@ -381,10 +385,25 @@ export function workflows<T>(
   return new Proxy({} as Workflows<T>, {
     // Do not return a function for `then`, or the client would be mistaken for a promise.
     get: (_, name) =>
-      typeof name === "symbol" || name === "then"
-        ? undefined
-        : (id: string, runOptions?: RunOptions) => runOf(name, id, runOptions),
+      typeof name === "symbol" || name === "then" ? undefined : Object.assign(
+        (id: string, runOptions?: RunOptions) => runOf(name, id, runOptions),
+        lazyRunFinder(caller, serviceName, name),
+      ),
   });
+}
+
+function lazyRunFinder(caller: Caller, service: string, workflow: string): RunFinder {
+  const load = async (): Promise<RunFinder> => {
+    const { findServedRuns } = await importApart(
+      () => import("./inspect/list_call.ts"),
+      caller.use(clockOfCaller),
+    );
+    return await findServedRuns(caller, service, workflow);
+  };
+  return {
+    list: async (query) => await (await load()).list(query),
+    count: async (query) => await (await load()).count(query),
+  };
 }
 
 async function* mapItems<T>(items: AsyncIterable<T>, map: (item: T) => T): AsyncIterable<T> {

@@ -28,6 +28,8 @@ import { WORKFLOW_BUCKET } from "./names.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
+import type { RunFinder } from "./inspect/list_call.ts";
+import type { FindingCaller } from "./inspect/run_owner.ts";
 import type { Engine } from "./internal/engine.ts";
 import type { AnySchema } from "../../runtime/base/schema/schema.ts";
 import type { DeclaredView, Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
@@ -241,6 +243,13 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     const engine = await this.engineOf(service);
     engine.worker.code ??= code;
     return inspectorOf(engine);
+  }
+
+  /** Returns what lists and counts the runs for the service's own code. Its code is loaded on first use. */
+  async finderOf(service: string, caller: FindingCaller): Promise<RunFinder> {
+    const { clock } = this.#context.system;
+    const { runFinderOf } = await importApart(() => import("./inspect/run_finder.ts"), clock);
+    return runFinderOf(await this.engineOf(service), caller);
   }
 
   async schedule(job: HostedJob): Promise<void> {

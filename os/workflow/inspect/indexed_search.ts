@@ -24,6 +24,10 @@ import { findRuns, type RunSearchOptions, type RunSearchResult } from "./search.
 
 /** How many index keys of each group are read at a time. Each key needs a further read for its run record. */
 const KEYS_PER_BATCH = 100;
+/** How many index keys of each group are read at a time while the ids rule out most runs, so that few records are read. */
+const SPARSE_KEYS_PER_BATCH = 1_000;
+/** How many run records with a prefix are scanned before a search for the latest runs turns to the index. */
+const MAX_SCANNED_BY_PREFIX = 2_000;
 /** How many run records a search for the latest runs holds in memory for sorting. */
 const MAX_SORTED_RUNS = 5_000;
 
@@ -47,7 +51,7 @@ export async function findLatestRuns(
   groups: readonly RunIndexGroup[],
   search: RunSearch,
 ): Promise<RunSearchResult> {
-  const { prefix, after, limit, maxScanned, keep } = search;
+  const { prefix, after, limit, maxScanned } = search;
   const [, startTimeText, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
   if (after !== undefined && id === undefined) {
     throw invalidRequestError(
@@ -61,14 +65,13 @@ export async function findLatestRuns(
   // With a prefix, try a scan of the run records first. The matching runs may be few and old, and then the scan is
   // faster than the index.
   while (!isIndexed || prefix !== undefined) {
-    const scanLimit = isIndexed ? maxScanned : MAX_SORTED_RUNS;
+    const scanLimit = isIndexed ? Math.min(maxScanned, MAX_SCANNED_BY_PREFIX) : MAX_SORTED_RUNS;
     const { found, next } = await findRuns(runs, {
+      ...search,
       area: "run",
-      prefix,
       after: scanCursor,
       limit: Infinity,
       maxScanned: scanLimit,
-      keep,
     });
     const rankedRuns = found.map((stored) => ({ stored, rank: rankOfRun("latest", stored) })).filter((
       { rank },
@@ -105,7 +108,7 @@ export async function findRunsInIdOrder(
  */
 async function findInIndex(
   runs: RunStore,
-  { order, groups, prefix = "", afterRank, limit, maxScanned, keep }: RunSearch & {
+  { order, groups, prefix = "", afterRank, limit, maxScanned, keep, keepId, signal }: RunSearch & {
     readonly order: RunIndexOrder;
     readonly groups: readonly RunIndexGroup[];
     readonly afterRank: string | undefined;
@@ -114,11 +117,9 @@ async function findInIndex(
   const { keys } = runs;
   const foundRuns: StoredRunRecord[] = [];
   let lastRank = afterRank;
-  for (
-    let searchedCount = 0, batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
-    searchedCount < maxScanned;
-    searchedCount += batchSize, batchSize = KEYS_PER_BATCH
-  ) {
+  let batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
+  for (let searchedCount = 0; searchedCount < maxScanned;) {
+    signal?.throwIfAborted();
     const runsByRank = new Map<
       string,
       { readonly id: string; readonly started: number; readonly group: RunIndexGroup }
@@ -137,10 +138,12 @@ async function findInIndex(
         runsByRank.set(key.slice(keyPrefix.length), { id: idOfKey(key), started: startedAt, group });
       }
     }
-    const ranks = [...runsByRank.keys()].sort(byUtf8).slice(0, batchSize);
+    const scannedRanks = [...runsByRank.keys()].sort(byUtf8).slice(0, batchSize);
+    const keptRanks = scannedRanks.filter((rank) => keepId?.(runsByRank.get(rank)!.id) ?? true);
+    const ranks = keptRanks.slice(0, KEYS_PER_BATCH);
     const page = ranks.map((rank) => runsByRank.get(rank)!);
     const records = await readRunRecords(runs, page.map(({ id }) => id), {
-      mayBeDense: order === "state" && searchedCount > 0,
+      mayBeDense: order === "state" && searchedCount > 0 && keptRanks.length === scannedRanks.length,
     });
     const staleEntries = page.filter(({ started: startedAt }, position) =>
       records[position]?.runRecord.started !== startedAt
@@ -157,7 +160,12 @@ async function findInIndex(
       }
       lastRank = ranks[position];
     }
-    if (ranks.length < batchSize) return { found: foundRuns };
+    if (ranks.length === keptRanks.length) {
+      if (scannedRanks.length < batchSize) return { found: foundRuns };
+      lastRank = scannedRanks.at(-1);
+    }
+    searchedCount += batchSize;
+    batchSize = keptRanks.length * 2 < batchSize ? SPARSE_KEYS_PER_BATCH : KEYS_PER_BATCH;
   }
   return { found: foundRuns, next: cursorOf(order, lastRank!) };
 }
@@ -182,6 +190,11 @@ async function readRunRecords(
       ? runs.read(id)
       : { id, runRecord: decodeRunRecord(entry.value), revision: entry.revision };
   }));
+}
+
+/** Returns the cursor with which {@link findLatestRuns} continues after a run. */
+export function cursorAfter(stored: StoredRunRecord): string {
+  return cursorOf("latest", rankOfRun("latest", stored));
 }
 
 function rankOfRun(order: RunIndexOrder, { id, runRecord: { started } }: StoredRunRecord): string {

@@ -31,6 +31,10 @@ export interface RunSearchOptions {
   readonly maxScanned: number;
   /** Whether a run matches the search. Runs that are being deleted are never returned. */
   keep(stored: StoredRunRecord): boolean;
+  /** Whether a run with this stored id can match. The other runs are skipped without their records. @default {all can} */
+  readonly keepId?: ((id: string) => boolean) | undefined;
+  /** Ends the search before its next batch. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The result of a search for runs. */
@@ -44,20 +48,21 @@ export interface RunSearchResult {
 /** Returns runs in the order of their stored ids. */
 export async function findRuns(
   runs: RunStore,
-  { area, prefix, after, limit, maxScanned, keep }: RunSearchOptions,
+  { area, prefix, after, limit, maxScanned, keep, keepId, signal }: RunSearchOptions,
 ): Promise<RunSearchResult> {
   const batchSize = area === "run" ? READ_BATCH_SIZE.runRecords : READ_BATCH_SIZE.index;
   const foundRuns: StoredRunRecord[] = [];
   let lastId = after;
   for (let searchedCount = 0; searchedCount < maxScanned; searchedCount += batchSize) {
+    signal?.throwIfAborted();
     const range = { after: lastId && runs.keys.of(area, lastId), limit: batchSize };
     const entries = await runs.list(runs.keys.of(area, prefix), range);
     const records = await Promise.all(
-      entries.map(({ key, value, revision }) =>
-        area === "run"
-          ? { id: idOfKey(key), runRecord: decodeRunRecord(value), revision }
-          : runs.read(idOfKey(key))
-      ),
+      entries.map(({ key, value, revision }) => {
+        const id = idOfKey(key);
+        if (keepId?.(id) === false) return undefined;
+        return area === "run" ? { id, runRecord: decodeRunRecord(value), revision } : runs.read(id);
+      }),
     );
     for (const [index, stored] of records.entries()) {
       if (stored !== undefined && !stored.runRecord.deleting && keep(stored)) {
