@@ -77,6 +77,7 @@ describe("@Workflow", () => {
       [
         "Shop.OrderStart unary idempotent,once (id,input)",
         "Shop.OrderSend unary once (id,signal)",
+        "Shop.OrderAsk unary once (id,signal)",
         "Shop.OrderCancel unary idempotent (id)",
         "Shop.OrderResume unary idempotent (id)",
         "Shop.OrderStatus unary idempotent,readOnly (id)",
