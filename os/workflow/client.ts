@@ -35,7 +35,7 @@ import type {
   RunStatus,
   RunUpdate,
 } from "./flow.ts";
-import type { RunFinder } from "./inspect/list_call.ts";
+import type { RunFinder } from "./inspect/run_query.ts";
 import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";

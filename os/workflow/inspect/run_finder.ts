@@ -19,9 +19,9 @@ import { RUN_INDEX_GROUPS, type RunIndexGroup } from "../store/keys.ts";
 import { publicId } from "../store/run_id.ts";
 import { groupOfState, statusOf, type StoredRunRecord } from "../store/run_record.ts";
 import { cursorAfter, findLatestRuns, findRunsInIdOrder } from "./indexed_search.ts";
-import type { RunFinder, RunList, RunQuery } from "./list_call.ts";
+import type { FindingCaller, RunFinder, RunList, RunQuery } from "./run_query.ts";
 import { PAGE_SIZE } from "./messages.ts";
-import { type FindingCaller, type RunOwner, runOwnerOf } from "./run_owner.ts";
+import { type RunOwner, runOwnerOf } from "./run_owner.ts";
 import { findRuns, type RunSearchOptions } from "./search.ts";
 
 type ListQuery = NonNullable<Parameters<RunFinder["list"]>[0]>;

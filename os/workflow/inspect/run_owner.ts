@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Context, Values } from "../../../runtime/base/model/context.ts";
+import { Values } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { ACCOUNT } from "../../../runtime/events/credentials.ts";
@@ -15,11 +15,8 @@ import type { EngineDependencies } from "../internal/dependencies.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { isAccountScopedId, publicId, storedId } from "../store/run_id.ts";
 import type { StoredRunRecord } from "../store/run_record.ts";
-import type { RunQuery } from "./list_call.ts";
+import type { FindingCaller, RunQuery } from "./run_query.ts";
 import { invalidRequestError } from "./request.ts";
-
-/** A handler's context, or a service, which has only `use`. */
-export type FindingCaller = Pick<Context, "use"> & Partial<Pick<Context, "metadata" | "values" | "signal">>;
 
 /** The tests that a run must pass to belong to an owner, the cheapest first. */
 export interface RunOwner {
