@@ -1,5 +1,5 @@
 /**
- * How `muon check` asks a program for the problems of its start.
+ * How `muon check` asks a program for the problems of its start, and for replays of workflow runs.
  *
  * @module
  */
@@ -11,4 +11,17 @@ export interface CheckRequest {
    * @default {only the code is checked}
    */
   readonly variables?: Readonly<Record<string, string | null>>;
+  /**
+   * Asks for replays instead of a description. Standard input has a JSON array of exported journals. The program prints
+   * a line with this marker once it has read them, and then one for each journal, with a {@link ReplayResult} as JSON
+   * after the marker. The marker sets these lines apart from what the program's own code prints.
+   * @default {nothing is replayed}
+   */
+  readonly replayMarker?: string;
+}
+
+/** The result of the replay of one journal. */
+export interface ReplayResult {
+  /** Says that the code cannot continue the run, and why. @default {it can} */
+  readonly problem?: string;
 }

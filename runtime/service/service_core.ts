@@ -35,6 +35,7 @@ import { CHECK_REQUEST } from "../base/system/under_dev.ts";
 import { withoutNull } from "../base/util/without_null.ts";
 import { checkOptions, UsageError } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
+import type { CheckRequest } from "./check_request.ts";
 import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./internal/declarations.ts";
 import type { HotRun } from "./hot_runs.ts";
@@ -284,8 +285,14 @@ export class ServiceCore implements Service {
     const { platform } = system;
     const { flags: own = {} } = this.#options;
     const catalog = this.#life.catalog(platform);
-    const checkRequest = asksForDescription(platform.args) ? platform.env(CHECK_REQUEST) : undefined;
-    const problems = checkRequest ? await this.#life.checkForCommand(JSON.parse(checkRequest), system) : [];
+    const checkText = asksForDescription(platform.args) ? platform.env(CHECK_REQUEST) : undefined;
+    const checkRequest: CheckRequest | undefined = checkText ? JSON.parse(checkText) : undefined;
+    if (checkRequest?.replayMarker !== undefined) {
+      const { replayForCheck } = await import("./internal/check_replays.ts");
+      await replayForCheck(this.#handled, { marker: checkRequest.replayMarker, platform });
+      return platform.exit(0);
+    }
+    const problems = checkRequest ? await this.#life.checkForCommand(checkRequest, system) : [];
     if (problems.length > 0) {
       platform.write(`${JSON.stringify({ problems: problems.map((text) => redactCredentials(text)) })}\n`);
       return platform.exit(1);

@@ -9,6 +9,29 @@ const PROTO = 'syntax = "proto3";\nmessage A { string b = 1; }\nservice S { rpc 
 /** A program that responds to `--describe`, without the cost of loading muon. */
 const describing = (...services: object[]) => `console.log(JSON.stringify(${JSON.stringify(services)}))`;
 
+/** A release of the service `clubs`, which runs `onReplay` when it is asked to replay its `journals`. */
+const clubs = (onReplay: string) =>
+  `const { replayMarker } = JSON.parse(process.env.MUON_CHECK_REQUEST);
+  const print = (result) => console.log(replayMarker + JSON.stringify(result));
+  if (replayMarker) {
+    const journals = JSON.parse((await Array.fromAsync(process.stdin.setEncoding("utf8"))).join(""));
+    ${onReplay}
+  } else ${
+    describing({
+      name: "clubs",
+      version: "2.0.0",
+      endpoints: [],
+      subscriptions: [],
+      workflows: ["member", "invoice"].map((name) => ({
+        name,
+        version: 1,
+        input: { type: "number" },
+        signals: {},
+        perAccount: true,
+      })),
+    })
+  }`;
+
 /** Their texts, by path. */
 export const FILES = {
   "good/shop.proto": PROTO,
@@ -34,6 +57,12 @@ import { writeFileSync } from "node:fs";
     subscriptions: [],
     buckets: [],
   }),
+  "clubs.mjs": clubs(`print({});
+    for (const { id, workflow } of journals) {
+      print(workflow === "member" ? { problem: 'This code cannot continue the run "' + id + '"' } : {});
+    }`),
+  "old_clubs.mjs": clubs(""),
+  "crashing_clubs.mjs": clubs("process.exit(1);"),
   "stock.mjs": describing({ name: "shop.stock", version: "2.0.0", endpoints: [], subscriptions: [] }),
   "news.mjs": describing({
     name: "news",

@@ -3,7 +3,11 @@ import type { Io } from "../command.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import type { Comparison, VersionPair } from "./version_pairs.ts";
 import { type BreakingChangeFinding, warningsOf } from "./breaking_changes.ts";
+import type { WorkflowReport } from "./open_runs.ts";
 import { quoteForShell } from "../../shell.ts";
+
+/** How many findings about the runs of one workflow are printed. One mistake may affect each run. */
+const MAX_PRINTED_RUNS = 5;
 
 /** Returns advice on how to make a breaking change safely. */
 function adviceFor({ data: dataChange }: BreakingChangeFinding): string {
@@ -33,14 +37,39 @@ export function titleOf({ before: oldDescription, after: newDescription }: Versi
   }`;
 }
 
+/** Returns the heading of a workflow's report, such as `shop 2.0.0 workflow order`. */
+export function workflowTitleOf({ service, version, workflow }: WorkflowReport): string {
+  return sanitize(`${service} ${version} workflow ${workflow}`);
+}
+
+function printWorkflowReport(io: Io, report: WorkflowReport): void {
+  const { green, red, yellow } = styleOf(io);
+  const { summary, isUnchecked, findings, warnings } = report;
+  const mark = findings.length > 0 ? red("✗") : isUnchecked ? yellow("!") : green("✓");
+  io.out(`${mark} ${workflowTitleOf(report)}: ${summary}\n`);
+  for (const { what } of findings.slice(0, MAX_PRINTED_RUNS)) io.out(`    ${sanitize(what)}\n`);
+  if (findings.length > MAX_PRINTED_RUNS) {
+    io.out(`    and ${findings.length - MAX_PRINTED_RUNS} more, which --json lists\n`);
+  }
+  for (const warning of warnings) io.out(`    ${yellow("!")} ${sanitize(warning)}\n`);
+}
+
 /** Prints the findings and warnings of each pair of versions, and then the advice on standard error. */
 export function printReport(
   io: Io,
-  { versionPairs, unpairedServices, findings, accepted: acceptedNames, against: baselinePath }:
-    & Omit<Comparison, "checkedServices">
+  {
+    versionPairs,
+    unpairedServices,
+    findings,
+    workflowReports,
+    accepted: acceptedNames,
+    against: baselinePath,
+  }:
+    & Omit<Comparison, "checkedServices" | "deployment">
     & {
       readonly against: string | undefined;
       readonly findings: readonly BreakingChangeFinding[];
+      readonly workflowReports: readonly WorkflowReport[];
       readonly accepted: readonly string[];
     },
 ): void {
@@ -72,6 +101,18 @@ export function printReport(
     for (const warning of warningsOf({ before: oldDescription, after: newDescription }, acceptedNames)) {
       io.out(`    ${yellow("!")} ${sanitize(warning)}\n`);
     }
+  }
+  for (const report of workflowReports) printWorkflowReport(io, report);
+  const runFindings = workflowReports.flatMap((report) => report.findings);
+  if (runFindings.some(({ run }) => run !== undefined)) {
+    io.err(
+      "    → raise the workflow's version, and keep the old steps for runs with a lower flow.version: docs/guides/versions.md#workflows\n",
+    );
+  }
+  if (runFindings.some(({ run }) => run === undefined)) {
+    io.err(
+      "    → check again, perhaps with --timeout 1m, or name the workflow in --accept to go on without a replay\n",
+    );
   }
   for (const advice of new Set(findings.map(adviceFor))) io.err(`    → ${advice}\n`);
   if (baselinePath !== undefined && findings.length > 0) {

@@ -5,9 +5,15 @@ import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io, wrongUse } from "../command.ts";
-import { CannotStart, describeFile, type DescribeOptions } from "../internal/describe_file.ts";
+import {
+  CannotStart,
+  describeFile,
+  type DescribeOptions,
+  describeProgram,
+} from "../internal/describe_file.ts";
 import { namesFile } from "../internal/described_services.ts";
 import { requireEntries } from "../dev/entries.ts";
+import type { Runtime } from "../dev/program.ts";
 import { projectFiles } from "../internal/project_defaults.ts";
 import { writeNote } from "../internal/errors.ts";
 import { describeRecord } from "../nodes.ts";
@@ -33,6 +39,19 @@ export interface VersionPair {
   readonly isRemoved?: boolean;
 }
 
+/** A checked file, with the runtime that runs it. */
+export interface CheckedProgram {
+  readonly file: string;
+  readonly runtime: Runtime;
+  readonly services: readonly ServiceDescription[];
+}
+
+/** A running version of a checked service. */
+export interface RunningVersion {
+  readonly record: ServiceRecord;
+  readonly description: ServiceDescription;
+}
+
 /**
  * The input of the comparison: `versionPairs` are the versions to compare, and `unpairedServices` are the services that have no other
  * version to compare with.
@@ -42,6 +61,11 @@ export interface Comparison {
   readonly unpairedServices: readonly ServiceDescription[];
   /** The services of the file, or the newest running version of the service. */
   readonly checkedServices: readonly ServiceDescription[];
+  /** What a replay of open runs needs. @default {no file is compared with running nodes} */
+  readonly deployment?: {
+    readonly programs: readonly CheckedProgram[];
+    readonly runningVersions: readonly RunningVersion[];
+  };
 }
 
 /** Pairs the services of the files with their running versions, or the running versions of a service with each other. */
@@ -171,7 +195,12 @@ async function pairWithRunningVersions(
   files: readonly string[],
 ): Promise<Comparison> {
   const options = { ...describeOptionsOf(io, commandLine), check: { variables: commandLine.variables } };
-  const services = await servicesOfFiles(files, (file) => describeFile<ServiceDescription>(file, options));
+  const programs: CheckedProgram[] = [];
+  const services = await servicesOfFiles(files, async (file) => {
+    const program = { file, ...await describeProgram<ServiceDescription>(file, options) };
+    programs.push(program);
+    return program.services;
+  });
   const registry = await commandLine.registry();
   const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((service) => service.name === name)
@@ -181,11 +210,14 @@ async function pairWithRunningVersions(
   );
   const versionPairs: VersionPair[] = [];
   const unpairedServices: ServiceDescription[] = [];
+  const runningVersions = new Map<string, RunningVersion>();
   for (const newServiceDescription of services) {
     const records = await registry.getService(newServiceDescription.name, { signal: io.signal });
     if (records.length === 0) unpairedServices.push(newServiceDescription);
     for (const [index, oldDescription] of (await describeRecords(io, commandLine, records)).entries()) {
-      const sharesProcessWithOthers = registeredNodesOf([records[index]!]).some((registeredNode) =>
+      const record = records[index]!;
+      runningVersions.set(`${record.name} ${index}`, { record, description: oldDescription });
+      const sharesProcessWithOthers = registeredNodesOf([record]).some((registeredNode) =>
         otherProcessKeys.has(processKey(registeredNode))
       );
       versionPairs.push({
@@ -196,7 +228,8 @@ async function pairWithRunningVersions(
       });
     }
   }
-  return { versionPairs, unpairedServices, checkedServices: services };
+  const deployment = { programs, runningVersions: [...runningVersions.values()] };
+  return { versionPairs, unpairedServices, checkedServices: services, deployment };
 }
 
 /**

@@ -68,18 +68,50 @@ export class CannotStart extends CommandError {
  * @throws {CommandError} If the file prints no services.
  */
 export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
+  return (await describeProgram<T>(file, options)).services;
+}
+
+/** As {@link describeFile}, but also returns the runtime that could run the file. */
+export async function describeProgram<T>(
+  file: string,
+  options: DescribeOptions,
+): Promise<{ readonly runtime: Runtime; readonly services: readonly T[] }> {
   const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
   const initialRuntime = await initialRuntimeFor(resolve(file), runtimeOptions);
   try {
-    return await describeOnRuntime<T>(initialRuntime, file, options);
+    return { runtime: initialRuntime, services: await describeOnRuntime<T>(initialRuntime, file, options) };
   } catch (error) {
     const hasCrashed = Object(error).status === "failed_precondition";
     const fallbackRuntime = hasCrashed
       ? await fallbackRuntimeFor(resolve(file), { ...runtimeOptions, failed: initialRuntime })
       : undefined;
     if (fallbackRuntime === undefined) throw error;
-    return await describeOnRuntime<T>(fallbackRuntime, file, options);
+    return { runtime: fallbackRuntime, services: await describeOnRuntime<T>(fallbackRuntime, file, options) };
   }
+}
+
+/** Returns how long a file's process may take to respond, in ms, given the command's `--timeout`. */
+export function describeTimeoutOf(timeout = 0): number {
+  return Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
+}
+
+/** Returns the runtime's arguments and the variables for a process that runs a file with a flag. */
+export function processOfFile(
+  file: string,
+  { runtime, flag, request }: Pick<DescribeOptions, "flag"> & {
+    readonly runtime: Runtime;
+    readonly request: CheckRequest | undefined;
+  },
+): { readonly args: readonly string[]; readonly env: Record<string, string | undefined> } {
+  const env = {
+    ...process.env,
+    ...RUNTIME_VARIABLES,
+    MUON_REGISTRY: "memory",
+    MUON_BROKER: "memory",
+    NO_COLOR: "1",
+    ...request && { [CHECK_REQUEST]: JSON.stringify(request) },
+  };
+  return { args: entryArguments(resolve(file), { runtime, flag }), env };
 }
 
 /** Returns the arguments with which a runtime runs a file as its main module, and passes it a flag. */
@@ -112,22 +144,14 @@ function checkRequestOf(
 async function describeOnRuntime<T>(
   runtime: Runtime,
   file: string,
-  { flag, signal, timeout = 0, clock, isWorker, check }: DescribeOptions,
+  { flag, signal, timeout, clock, isWorker, check }: DescribeOptions,
 ): Promise<readonly T[]> {
   const path = resolve(file);
-  const env = {
-    ...process.env,
-    ...RUNTIME_VARIABLES,
-    MUON_REGISTRY: "memory",
-    MUON_BROKER: "memory",
-    NO_COLOR: "1",
-    ...check && { [CHECK_REQUEST]: JSON.stringify(checkRequestOf(check, runtime)) },
-  };
-  const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
+  const request = check && checkRequestOf(check, runtime);
+  const { args: entryArgs, env } = processOfFile(file, { runtime, flag, request });
+  const effectiveTimeout = describeTimeoutOf(timeout);
   const { stdout, stderr, hasFailed, hasTimedOut } = await new Promise<Output>((resolveOutput) => {
-    const args = isWorker
-      ? evalArguments(workerScript(path), { file: path, runtime })
-      : entryArguments(path, { runtime, flag });
+    const args = isWorker ? evalArguments(workerScript(path), { file: path, runtime }) : entryArgs;
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let didTimerFire = false;
     const child = execFile(runtime.path, args, options, (error, stdout, stderr) => {
