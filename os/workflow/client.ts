@@ -130,7 +130,9 @@ export interface WorkflowRun<I, R, S, V = unknown> {
   retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
 }
 
-type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
+// Compare with `void`, for which the compiler does not read a method's return type. Otherwise a method could not return
+// what it gets from the workflows of its own class, unless it declared that type.
+type SignalsOf<F> = F extends (input: never, flow: infer W) => void
   ? "~signals" extends keyof W ? NonNullable<W["~signals"]> : never
   : never;
 

@@ -323,3 +323,28 @@ export const limitByPlan = Workflow({
   // @ts-expect-error Only the rate may be a text.
   limit: { rate: ({ count }) => count > 1 ? "5/s" : 1, runs: ({ item }) => item },
 });
+
+class Desk {
+  async ticket(_: void, flow: Flow) {
+    await flow.sleep("rest", 1);
+  }
+
+  // The compiler infers this return type, although it depends on the class.
+  mine(_: void, ctx: Context) {
+    return workflows<Desk>(ctx, "desk").ticket.list();
+  }
+}
+
+export async function listsAreTyped(ctx: Context, run: ReturnType<Workflows<Desk>["ticket"]>) {
+  const { ticket } = workflows<Desk>(ctx, "desk");
+  const { runs, next } = await new Desk().mine(undefined, ctx);
+  (await ticket.list({ state: ["running", "waiting"], after: next })).runs satisfies typeof runs;
+  (await workflows(ctx, Labels).print.count()) satisfies number;
+  // @ts-expect-error A listed run has no reason.
+  runs[0]?.reason;
+  // @ts-expect-error There is no such state.
+  await ticket.count({ state: "open" });
+  ["1"].map(ticket);
+  // A fake needs neither `list` nor `count`.
+  return [workflows<Desk>(ctx, "desk"), { ticket: () => run }] satisfies Workflows<Desk>[];
+}

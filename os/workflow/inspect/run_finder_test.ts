@@ -6,7 +6,7 @@ import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { fromBase64Url, text } from "../../../runtime/base/util/bytes.ts";
 import { bearer } from "../../../tests/support/worlds/auth_world.ts";
 import { WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { allow, allowAnyone, auth, type Flow, Workflow, type Workflows, workflows } from "../../mod.ts";
+import { allow, allowAnyone, auth, type Flow, Workflow, workflows } from "../../mod.ts";
 import { WorkflowKeys } from "../store/keys.ts";
 import { storedId } from "../store/run_id.ts";
 import { encodeRunRecord } from "../store/run_record.ts";
@@ -263,19 +263,3 @@ test("a search ends when its caller has gone", async () => {
     for (const find of [own.list, own.count]) await assert.rejects(find({ state: "done" }), /gone/);
   }
 });
-
-declare class Orders {
-  fulfil(input: string, flow: Flow): Promise<void>;
-}
-
-export async function listsAreTyped(ctx: Context, run: ReturnType<Workflows<Orders>["fulfil"]>) {
-  const { fulfil } = workflows<Orders>(ctx, "orders");
-  const { runs, next } = await fulfil.list({ state: ["running", "waiting"] });
-  (await fulfil.list({ after: next })).runs satisfies typeof runs;
-  // @ts-expect-error A listed run has no reason.
-  runs[0]?.reason;
-  // @ts-expect-error There is no such state.
-  await fulfil.count({ state: "open" });
-  ["1"].map(fulfil);
-  return [workflows<Orders>(ctx, "orders"), { fulfil: () => run }] satisfies Workflows<Orders>[];
-}
