@@ -63,7 +63,8 @@ class Ask {
   /** Identifies this call among the repeats of the ask. Only the latest of them withdraws the offer. */
   readonly #caller: string;
   readonly #deadline: number;
-  #isOffered = false;
+  /** When the offer of this call expires, in ms since the epoch; `undefined` until it is stored. */
+  #offeredUntil: number | undefined;
 
   constructor(updater: RunUpdater, request: CheckedSignal & { readonly id: string }, ctx: Context) {
     const { clock, entropy } = updater.dependencies.system;
@@ -116,7 +117,7 @@ class Ask {
 
   /** Finds out what has become of the ask. Makes or withdraws the offer if that is due. */
   async #advance(interruption: MuonError["status"] | undefined): Promise<AskState> {
-    const { runs, owners } = this.#updater.dependencies;
+    const { runs, owners, system: { clock } } = this.#updater.dependencies;
     const { id, signal } = this.#request;
     let state: AskState = "pending";
     const updatedRun = await this.#updater.update(id, this.#ctx, async (runRecord, now) => {
@@ -125,19 +126,25 @@ class Ask {
       const earlierData = offer?.data ?? decode<StoredSignal | undefined>(spent?.value)?.digest;
       if (earlierData !== undefined) checkSameData(this.#request, earlierData);
       if (spent !== undefined) return void (state = "taken");
+      const isOffered = this.#offeredUntil !== undefined;
+      // An offer may expire while the store is read. That is no refusal, because the run may wait for the signal by now.
+      const reasonToStop = interruption ??
+        (clock.wall() >= (this.#offeredUntil ?? Infinity) ? "deadline_exceeded" : undefined);
       if (!mayTakeSignal(runRecord, signal, now)) state = this.#refusalBy(runRecord);
-      else if (interruption !== undefined) {
-        state = this.#error(interruption, "has not reached a wait for the signal");
+      else if (reasonToStop !== undefined) {
+        state = this.#error(reasonToStop, "has not reached a wait for the signal");
       } // The owner has dropped the offer, because the run has waited for other things meanwhile.
-      else if (this.#isOffered && offer === undefined) state = this.#refusalBy(runRecord);
+      else if (isOffered && offer === undefined) state = this.#refusalBy(runRecord);
       else state = "pending";
-      if (state === "pending") return this.#isOffered ? undefined : this.#offerTo(runRecord, now);
+      if (state === "pending") return isOffered ? undefined : this.#offerTo(runRecord, now);
       const isTakenOver = offer?.caller !== this.#caller && mayTakeSignal(runRecord, signal, now);
       if (offer === undefined || isTakenOver) return undefined;
       return { runRecord: { ...runRecord, asks: runRecord.asks!.filter((other) => other !== offer) } };
     });
-    if (updatedRun !== undefined && state === "pending") void owners.notify(updatedRun);
-    this.#isOffered = true;
+    if (updatedRun !== undefined && state === "pending") {
+      this.#offeredUntil = updatedRun.runRecord.asks!.at(-1)!.until;
+      void owners.notify(updatedRun);
+    }
     return state;
   }
 

@@ -96,6 +96,20 @@ describe("an ask", () => {
     });
   }
 
+  test("that expires during a slow read is late, and is not refused by a run that waits by then", async () => {
+    await using world = new WorkflowWorld();
+    const method = (_, flow) => flow.step("pay", () => world.sleep(4_100)).then(() => auction(_, flow));
+    await started(world, method);
+    const slow = await world.node(method, { signals });
+    // The offer of a call with the default timeout lasts 4 s.
+    const asking = assert.rejects(slow.run().ask("bid", 1), { status: "deadline_exceeded" });
+    await world.clock.advance(3_000);
+    const recovery = world.sleep(1_200);
+    slow.around = (perform) => recovery.then(perform);
+    await world.until(asking);
+    assert.deepEqual([await world.state(slow.run(), MINUTE), takenBids(world)], ["waiting", 0]);
+  });
+
   test("that its caller aborts is withdrawn", async () => {
     await using world = new WorkflowWorld();
     const { run } = await started(
