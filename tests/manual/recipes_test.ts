@@ -17,7 +17,6 @@ const OUTPUTS = {
   "progress.ts": "done 1000 video.mp4\n",
   "race.ts": "stopped at page 4\n",
   "rename_field.ts": '1\nemail\n{"mail":2}\n',
-  "reply.ts": "accepted too low\n",
   "timers.ts": "canceled: true\noverdue: 42\n",
 };
 
