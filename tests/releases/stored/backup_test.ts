@@ -12,6 +12,7 @@ import { joined } from "./part.ts";
 import { optionsOf, releaseIn } from "./release.ts";
 import { REMOTE_CHILDREN } from "./remote_child_parts.ts";
 import { ALL_RUNS, BACKUP } from "./samples.ts";
+import { VIEWS_AND_ASKS } from "./view_parts.ts";
 
 for (const release of releasesSince("7c65f33")) {
   test(`a backup of ${release} is restored whole`, async () => {
@@ -48,4 +49,14 @@ test("a backup keeps parents, their children in other services, and the calls th
   assert.equal(records.filter((line) => line.includes("muon.flow/closed/courier/carry/")).length, 1);
   await restore(ROOT, target.url, { records });
   await REMOTE_CHILDREN.check(muon, await optionsOf(muon, BACKUP.options(target.url), Date.now()), kept);
+});
+
+test("a backup keeps the views of runs, and the asks that they have taken", async () => {
+  using _ = keepAlive();
+  await using source = await ENGINES.sqlite();
+  await using target = await ENGINES.sqlite();
+  const muon = await releaseIn(ROOT);
+  const kept = await VIEWS_AND_ASKS.write(muon, await optionsOf(muon, BACKUP.options(source.url)));
+  await restore(ROOT, target.url, { records: await backUp(ROOT, source.url) });
+  await VIEWS_AND_ASKS.check(muon, await optionsOf(muon, BACKUP.options(target.url), Date.now()), kept);
 });

@@ -44,6 +44,7 @@ import { REMOTE_CHILDREN } from "./remote_child_parts.ts";
 import { RUN_INDEX } from "./run_index_parts.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
 import { COMPOUND_INDEX, CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
+import { VIEWS_AND_ASKS } from "./view_parts.ts";
 import { CHILDREN, RESTARTED, RUNS_OF_ACCOUNTS } from "./workflow_format_2_parts.ts";
 import { RUNS_OF_THE_EDITION } from "./workflow_format_3_parts.ts";
 import { RUNS } from "./workflow_parts.ts";
@@ -114,6 +115,7 @@ export const ALL_RUNS: readonly Part[] = [
   RUN_WITH_TIME_LIMIT,
   RUN_TRIED_EARLY,
   REMOTE_CHILDREN,
+  VIEWS_AND_ASKS,
   RUN_INDEX,
   PAUSED_WORKFLOW,
 ];
