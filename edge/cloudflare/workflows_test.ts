@@ -20,6 +20,8 @@ const TRIALS = {
   ...queues("events"),
 };
 
+const PAID_VIEW = '{"phase":"paid","since":"1970-01-01T00:00:00.000Z"}';
+
 async function call({ url }, request, input = {}) {
   const [method, path] = request.split(" ");
   const body = method === "GET" ? undefined : JSON.stringify(input);
@@ -33,25 +35,29 @@ test("runs survive a restart of workerd: in a step, in a sleep and in a wait", a
   let interrupted;
   {
     await using first = await startWorkers([{ ...TRIALS, variables: { HANG: "1" } }], state);
-    for (const [id, ms] of [["waiting", 0], ["sleeping", 2_500], ["working", 0]]) {
+    for (const [id, ms] of [["waiting", 0], ["asked", 0], ["sleeping", 2_500], ["working", 0]]) {
       assert.equal(await call(first, `PUT /trials/${id}`, ms), "204");
       await first.printed(new RegExp(`STEP ${id} welcome`));
-      if (id !== "waiting") assert.equal(await call(first, `POST /payments/${id}`), "204");
+      if (id === "waiting" || id === "asked") continue;
+      assert.equal(await call(first, `POST /payments/${id}`), "204");
     }
     await first.printed(/STEP working charge \w{64}/);
     [interrupted] = /STEP working charge \w{64}/.exec(first.output());
-    assert.match(await call(first, "POST /trials.Trials/TrialStatus", { id: "waiting" }), /^403/);
+    assert.match(await call(first, "POST /trials.Trials/TrialResume", { id: "waiting" }), /^403/);
   }
   await using second = await startWorkers([TRIALS], state);
+  assert.equal(await call(second, "POST /trials/asked/paid", 900), `200 ${PAID_VIEW}`);
   assert.equal(await call(second, "DELETE /trials/waiting"), "204");
   for (const step of [interrupted, "STEP sleeping charge", "STEP waiting goodbye"]) {
     await second.printed(new RegExp(step));
   }
-  for (const id of ["working", "sleeping"]) {
+  for (const id of ["working", "sleeping", "asked"]) {
     assert.equal(await call(second, `GET /trials/${id}`), '200 {"state":"done","output":900}');
   }
   assert.match(await call(second, "GET /trials/waiting"), /was canceled/);
+  assert.match(await call(second, "GET /trials/working/status"), new RegExp(`"view":${PAID_VIEW}`));
   assert.doesNotMatch(second.output(), /welcome| error | warn /);
+  assert.match(await call(second, "POST /trials/working/paid", 1), /^400 .*failed_precondition/);
 });
 
 test("runs restart, wake their children, are woken by them, and cancel them", async () => {

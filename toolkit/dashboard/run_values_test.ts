@@ -18,6 +18,7 @@ class Signups {
       link: "https://files.example/a?X-Amz-Signature=s3cret",
     };
     await flow.step("upload", (ctx) => reportProgress(ctx, progress));
+    flow.show({ phase: "invited", inviteToken: "s3cret" });
   }
 }
 
@@ -38,6 +39,10 @@ test("the dashboard, the command and the bot show a run without its secrets, and
   const values = await (await ask("values")).text();
   assert.match(values, /ada@shop\.example.*resetToken.*confirm\?code=\[redacted\]/);
   assert.doesNotMatch(values, /s3cret/);
+  const { kind, text } = JSON.parse(values).at(-1);
+  assert.deepEqual([kind, JSON.parse(text)], ["view", { phase: "invited", inviteToken: "[redacted]" }]);
+  const printedValues = await runMuon("workflows signups welcome ada --values", { code: options });
+  assert.match(printedValues, /^view\n.*"phase": ?"invited"/m);
   assert.match(await (await ask("export")).text(), /"status":"permission_denied"/);
   const progressTexts = [
     await (await ask("show")).text(),
