@@ -108,8 +108,11 @@ async function placeBid({ through }, run, { bid, count }) {
   let outcome = await settle(ask(randomLimit()));
   if (outcome.isUncertain) {
     count(`uncertain: ${outcome.error.status}`);
-    if (Math.random() < 0.5) return outcome;
     const { value: { view } } = await insist(() => run.status(through()));
+    if (Math.random() < 0.5) {
+      if (view?.includes(bid)) count("given up and taken");
+      return outcome;
+    }
     outcome = await insist(ask);
     if (view?.includes(bid)) {
       assert.ifError(outcome.error);
@@ -196,11 +199,10 @@ test("each confirmed ask is taken once, and no refused ask is taken", {
       await sleep(between(2_000, 3_000));
       if (!isOver) await Promise.all(victims.map(replicas.kill));
     }
-    // This outcome is the rarest, so go on until it has occurred.
-    await until(() => isOver || "repeat of a taken ask" in counts, {
-      what: "a repeat of a taken ask",
-      limit: 120_000,
-    });
+    // These outcomes are rare, so go on until they have occurred.
+    for (const what of ["repeat of a taken ask", "given up and taken"]) {
+      await until(() => isOver || what in counts, { what, limit: 120_000 });
+    }
   };
   // Let all loops end before the replicas stop, so that a failure leaves no process behind.
   const loops = [kill(), ...Array.from({ length: RUNS_AT_ONCE }, drive)];
@@ -223,8 +225,9 @@ test("each confirmed ask is taken once, and no refused ask is taken", {
     const { view = [], unread } = await run.status(replicas.through());
     assert.deepEqual([view, unread], [taken, []]);
     for (const [bid, { value, error, isUncertain }] of outcomes) {
-      if (isUncertain) count(taken.includes(bid) ? "given up and taken" : "given up and not taken");
-      else if (error) assert.ok(!taken.includes(bid), `${bid} was taken, but: ${error.detail}`);
+      if (isUncertain) {
+        if (!taken.includes(bid)) count("given up and not taken");
+      } else if (error) assert.ok(!taken.includes(bid), `${bid} was taken, but: ${error.detail}`);
       else assert.deepEqual([value.at(-1), value], [bid, taken.slice(0, taken.indexOf(bid) + 1)]);
     }
   }
