@@ -199,7 +199,7 @@ type RunId = { readonly id: string };
 type Field<K extends string, T> = undefined extends T ? Partial<Record<K, T>> : Record<K, T>;
 
 /**
- * The methods that the workflow `K` of a service class adds, such as `transcodeWatch`, for the typed client of a page.
+ * The methods that the workflow `K` of a service class or of a contract adds, such as `transcodeWatch`, for the typed client of a page.
  * `P` is the type of the workflow's progress.
  *
  * @example
@@ -208,9 +208,16 @@ type Field<K extends string, T> = undefined extends T ? Partial<Record<K, T>> : 
  * for await (const { state, progress } of media.transcodeWatch({ id })) show(state, progress);
  * ```
  */
-export type WorkflowMethods<T, K extends keyof Workflows<T> & keyof T & string, P = unknown> = {
-  readonly [O in WorkflowOperation as `${K}${Capitalize<O>}`]: OperationMethods<T[K], P>[O];
+export type WorkflowMethods<
+  T,
+  K extends keyof Workflows<WithWorkflows<T>> & keyof WithWorkflows<T> & string,
+  P = unknown,
+> = {
+  readonly [O in WorkflowOperation as `${K}${Capitalize<O>}`]: OperationMethods<WithWorkflows<T>[K], P>[O];
 };
+
+/** The type whose members are the workflows of a class or of a contract. */
+type WithWorkflows<T> = "~workflows" extends keyof T ? NonNullable<T["~workflows"]> : T;
 
 /** The response of the operation `result`. */
 export interface RunResult {

@@ -23,6 +23,8 @@ export interface WorkflowCall {
   readonly operation: Exclude<WorkflowOperation, "ask">;
   /** Id of the run. */
   readonly id: string;
+  /** With `send`: the name of the signal. It has not been validated yet. */
+  readonly signal?: string;
 }
 
 /** A call of an operation. */
@@ -70,11 +72,14 @@ const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
 export function workflowCallOf({ definition, input }: Invocation): WorkflowCall | undefined {
   const { [WORKFLOW]: workflow, [WORKFLOW_OPERATION]: operation } = definition?.metadata ?? {};
   if (workflow === undefined) return undefined;
-  const { id } = Object(input);
+  const { id, signal } = Object(input);
   if (!RUN_ID.accepts(id)) {
     throw ownError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
   }
-  return { workflow, operation: (operation === "ask" ? "send" : operation) as WorkflowCall["operation"], id };
+  if (!sendsSignal(operation as WorkflowOperation)) {
+    return { workflow, operation: operation as WorkflowCall["operation"], id };
+  }
+  return { workflow, operation: "send", id, ...typeof signal === "string" && { signal } };
 }
 
 /**

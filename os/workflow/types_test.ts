@@ -309,6 +309,8 @@ export async function viewsHaveTheirTypes(ctx: Context, page: Client<WorkflowMet
   (await track("1").ask("delivered", { by: "post" }))?.phase satisfies "paid" | "sent" | undefined;
   for await (const { view } of track("1").watch()) view?.at.getTime();
   (await workflows(ctx, Viewed).track("1").ask("lost"))?.at.getTime();
+  (await (page as Client<WorkflowMethods<typeof Viewed, "track">>).trackAsk({ id: "1", signal: "lost" }))?.at
+    .getTime();
   (await page.trackAsk({ id: "1", signal: "lost" }))?.at.getTime();
   (await page.trackStatus({ id: "1" })).view?.at.getTime();
   for await (const { view } of page.trackWatch({ id: "1" })) view?.at.getTime();

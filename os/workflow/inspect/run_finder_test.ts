@@ -239,7 +239,7 @@ test("an invalid option is refused by its name", async () => {
       prefix: [1, "a\n", "a".repeat(129)],
       limit: [0, 501, 1.5, "5"],
       after: ["", "1:a", "abcd", 5, null],
-      account: ["", 5, "ada"],
+      account: ["", 5],
       allAccounts: ["true"],
     })
   ) {
@@ -262,4 +262,14 @@ test("a search ends when its caller has gone", async () => {
     const own = ownOf(await world.node(order, { signals }), { signal: AbortSignal.abort(new Error("gone")) });
     for (const find of [own.list, own.count]) await assert.rejects(find({ state: "done" }), /gone/);
   }
+});
+
+test("without perAccount, an account finds the runs that it has started", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node((_, flow) => flow.sleep("a day", 86_400_000));
+  for (const [id, account] of [["1", "ada"], ["2", "bob"], ["3", undefined], ["4", "ada"]]) {
+    await start(world, node, id, { account });
+  }
+  const own = ownOf(node);
+  assert.deepEqual([idsOf(await own.list({ account: "ada" })), await own.count()], [["4", "1"], 4]);
 });

@@ -10,7 +10,7 @@ import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { ACCOUNT } from "../../../runtime/events/credentials.ts";
 import { issuerOf } from "../../auth/account_issuer.ts";
 import { CALLER_ACCOUNT_HEADER } from "../client.ts";
-import { locateRun, type RunCall } from "../internal/accounts.ts";
+import { locateRun, readStarterAccount, type RunCall } from "../internal/accounts.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { isAccountScopedId, publicId, storedId } from "../store/run_id.ts";
@@ -33,7 +33,7 @@ const EVERYBODY: RunOwner = { mayOwnId: () => true, mayOwn: () => true, owns: ()
 /**
  * Returns the owner whose runs a query finds.
  *
- * @throws {MuonError} If the query needs an account and has none, or names one in vain.
+ * @throws {MuonError} If the query needs an account and has none.
  */
 export function runOwnerOf(
   dependencies: EngineDependencies,
@@ -46,11 +46,14 @@ export function runOwnerOf(
   }
   if (allAccounts) return EVERYBODY;
   if (!perAccount) {
-    if (namedAccount !== undefined) {
-      throw invalidRequestError(`The query names an account, but ${member} lacks perAccount`);
-    }
     // Hide the runs that belong to accounts, such as those from a time with `perAccount`. `status` does not find them either.
-    return { ...EVERYBODY, mayOwnId: (id) => !isAccountScopedId(id) };
+    return {
+      mayOwnId: (id) => !isAccountScopedId(id),
+      mayOwn: ({ runRecord }) =>
+        namedAccount === undefined || (runRecord.account ?? namedAccount) === namedAccount,
+      owns: async (stored) =>
+        namedAccount === undefined || await readStarterAccount(dependencies.runs, stored) === namedAccount,
+    };
   }
   const callerAccount = values.get(ACCOUNT)?.id ?? metadata.get(CALLER_ACCOUNT_HEADER);
   const account = namedAccount ?? callerAccount;

@@ -14,9 +14,9 @@ export interface RunQuery {
   /** Only runs whose ids begin with this text. @default {all ids} */
   readonly prefix?: string | undefined;
   /**
-   * With `perAccount`: the account whose runs are found. No scope is checked, so do not take it from a request.
+   * The account that has started the runs. No scope is checked, so do not take it from a request.
    *
-   * @default {the account of the context}
+   * @default {with `perAccount`, the account of the context; otherwise any}
    */
   readonly account?: string | undefined;
   /** With `perAccount`: whether the runs of all accounts are found. @default {false} */

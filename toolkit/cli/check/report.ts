@@ -106,7 +106,7 @@ export function printReport(
   const runFindings = workflowReports.flatMap((report) => report.findings);
   if (runFindings.some(({ run }) => run !== undefined)) {
     io.err(
-      "    → raise the workflow's version, and keep the old steps for runs with a lower flow.version: docs/guides/versions.md#workflows\n",
+      "    → fix the code. If you have changed the steps, raise the workflow's version, and keep the old steps for runs with a lower flow.version: docs/guides/versions.md#workflows\n",
     );
   }
   if (runFindings.some(({ run }) => run === undefined)) {
