@@ -167,3 +167,4 @@ export type {
   WaitingState,
 } from "../runtime/broker/queue_control.ts";
 export type { Queue, WaitingEvents, WaitingQuery } from "../runtime/mesh/queue.ts";
+export type { CallAsCaller } from "../runtime/base/model/definition.ts";

@@ -15,7 +15,7 @@ export type { By } from "./responses/shortcut.ts";
 export type { FieldValue } from "./store/search.ts";
 export type { RunFinders, RunResult } from "./workflow/client.ts";
 export type { RunFinder, RunList, RunQuery } from "./workflow/inspect/run_query.ts";
-export type { OutputOf, Received, RemoteWorkflow, Signals, TaskType } from "./workflow/flow.ts";
+export type { DeclaredView, OutputOf, Received, RemoteWorkflow, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/base/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";

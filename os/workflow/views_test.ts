@@ -152,6 +152,16 @@ describe("no earlier view comes back", () => {
   });
 });
 
+test("a deploy that changes the latest view replaces it when the run continues", async () => {
+  await using world = new WorkflowWorld();
+  const showing = (view) => (_, flow) => (flow.show(view), flow.sleep("a", MINUTE));
+  const before = await world.node(showing("old"));
+  await before.run().start();
+  await world.clock.advance(0);
+  await before.stop();
+  assert.equal(await viewOf(world, (await world.node(showing("new"))).run(), MINUTE), "new");
+});
+
 test("a retry shows the view of the method that goes on", async () => {
   await using world = new WorkflowWorld();
   let isFixed = false;

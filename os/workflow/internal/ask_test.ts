@@ -110,6 +110,20 @@ describe("an ask", () => {
     assert.deepEqual([await world.state(slow.run(), MINUTE), takenBids(world)], ["waiting", 0]);
   });
 
+  test("says at its deadline if the signal is taken, but the view is not stored yet", async () => {
+    await using world = new WorkflowWorld();
+    const node = await started(world, auction);
+    node.around = (perform, { steps }) =>
+      steps?.some(({ key }) => key.includes("/view/")) ? away() : perform();
+    const asking = node.run().ask("bid", 1, { idempotencyKey: "k" });
+    await assert.rejects(world.until(asking), {
+      status: "deadline_exceeded",
+      detail: /has taken the signal/,
+    });
+    node.around = (perform) => perform();
+    assert.deepEqual(await world.until(node.run().ask("bid", 1, { idempotencyKey: "k" })), [1]);
+  });
+
   test("that its caller aborts is withdrawn", async () => {
     await using world = new WorkflowWorld();
     const { run } = await started(
