@@ -74,7 +74,7 @@ export type { Mesh } from "../runtime/mesh/mesh.ts";
 export type { Mistakes } from "../runtime/base/model/call_stats.ts";
 export type { OwnFlag, OwnFlags, OwnFlagValues } from "../runtime/base/model/custom_flags.ts";
 export type { DataOf } from "../runtime/base/model/declared_errors.ts";
-export type { ImplementedBy } from "../runtime/base/model/definition.ts";
+export type { CallAsCaller, ImplementedBy } from "../runtime/base/model/definition.ts";
 export type { ScheduledQuery, UntypedEvent } from "../runtime/base/model/event.ts";
 export type { GuardCredential, GuardDescription } from "../runtime/base/model/guard_description.ts";
 export type { Job } from "../runtime/base/model/job.ts";
@@ -167,4 +167,3 @@ export type {
   WaitingState,
 } from "../runtime/broker/queue_control.ts";
 export type { Queue, WaitingEvents, WaitingQuery } from "../runtime/mesh/queue.ts";
-export type { CallAsCaller } from "../runtime/base/model/definition.ts";
