@@ -37,7 +37,7 @@ class Shop {
     await runUntil(ctx.signal, "abort");
   }
 
-  @Method({ readOnly: true, timeout: 60_000 })
+  @Method({ readOnly: true, timeout: 60_000, interceptors: [allowPublic] })
   async *late(_, ctx) {
     yield await runUntil(ctx.signal, "abort");
   }
