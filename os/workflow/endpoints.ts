@@ -84,7 +84,8 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
 
 /**
  * For guards: returns the account that started the run which a call addresses. Returns `undefined` if the run does not
- * exist, has no account, or the call is not for a workflow.
+ * exist, has no account, or the call is not for a workflow. If an account starts a run under this id afterwards, the
+ * call does not find it.
  *
  * @example
  * ```ts

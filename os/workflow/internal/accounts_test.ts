@@ -239,6 +239,39 @@ test("a guard sees who has started a run", async () => {
   ]);
 });
 
+for (const operation of ["send", "ask", "cancel", "resume", "status", "result", "watch"]) {
+  test(`${operation} does not reach a run that another account has started since the guard looked`, async () => {
+    await using world = new WorkflowWorld();
+    let afterLook;
+    const looks = (next) => async (call) => {
+      await starterOf(call);
+      const meanwhile = afterLook;
+      afterLook = undefined;
+      await meanwhile?.();
+      await starterOf(call);
+      return next(call);
+    };
+    const node = await world.node(report, { signals, reuseId: true, interceptors: [allow("*"), looks] });
+    const [ada, bob] = [await login(node, "ada"), await login(node, "bob")];
+    const call = async (run) => {
+      if (operation === "watch") return await run.watch(ada)[Symbol.asyncIterator]().next();
+      const signal = ["send", "ask"].includes(operation) ? ["go", undefined] : [];
+      return await world.until(run[operation](...signal, ada));
+    };
+
+    afterLook = () => node.run("new").start(undefined, ada);
+    await assert.rejects(call(node.run("new")), { status: "not_found" });
+
+    await node.run("reused").start(undefined, bob);
+    await node.run("reused").cancel(bob);
+    afterLook = () => node.run("reused").start(undefined, ada);
+    await assert.rejects(call(node.run("reused")), { status: "not_found" });
+
+    await world.clock.advance(0);
+    for (const id of ["new", "reused"]) assert.equal((await node.run(id).status(ada)).state, "waiting");
+  });
+}
+
 test("a step sees the name of the API key that has started its run", async () => {
   await using world = new WorkflowWorld();
   const { run } = await world.node(report, { signals });

@@ -118,10 +118,8 @@ export class WorkflowOperations {
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
     const { runs } = this.#dependencies;
     const { id, subject } = await locateRun(this.#dependencies, request.id, ctx);
-    const storedRun = await runs.read(id, ctx);
-    return storedRun === undefined || storedRun.runRecord.deleting
-      ? undefined
-      : subject ?? await readStarterAccount(runs, storedRun, ctx);
+    const storedRun = await runs.readForGuard(id, ctx);
+    return storedRun && (subject ?? await readStarterAccount(runs, storedRun, ctx));
   }
 
   /**

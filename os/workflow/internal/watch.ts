@@ -84,7 +84,7 @@ async function readUpdate(
 ): Promise<RunUpdate> {
   const { runs, workflow: { service }, system: { clock } } = dependencies;
   // Leave out the call's span, or a long stream would add a span to its trace for each poll.
-  const call = { service, remaining: (): number => ctx.remaining() };
+  const call = { service, values: ctx.values, remaining: (): number => ctx.remaining() };
   const storedRun = await runs.getExisting(id, call);
   const { runRecord } = storedRun;
   if (runRecord.view?.digest !== view.digest) {

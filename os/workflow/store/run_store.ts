@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type Context, type ValueKey, valueKey } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
@@ -22,7 +23,15 @@ import type { WorkflowKeys } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
 /** The options of a store operation: the time that it may take, and the service and span that it is traced under. */
-export type WorkflowStoreCall = Pick<StoreCall, "remaining" | "service" | "span">;
+export type WorkflowStoreCall =
+  & Pick<StoreCall, "remaining" | "service" | "span">
+  & Partial<Pick<Context, "values">>;
+
+/** The account of each run that the guards of a call have read, by the run's key. A missing run has no account. */
+const ACCOUNTS_SEEN: ValueKey<Map<string, string | undefined> | undefined> = valueKey(
+  "accounts of runs",
+  undefined,
+);
 
 /**
  * The journal of a run, and what its owner needs to append to it. The journal is stored in batches: one store entry for
@@ -141,13 +150,29 @@ export class RunStore {
   }
 
   /**
+   * Reads the record of a run for a guard. From then on, the call finds no run of another account under this id,
+   * because the guard's decision does not hold for a run that was started after it looked.
+   */
+  async readForGuard(id: string, ctx: Context): Promise<StoredRunRecord | undefined> {
+    const found = await this.read(id, ctx);
+    const storedRun = found?.runRecord.deleting ? undefined : found;
+    const key = this.keys.of("run", id);
+    const seen = ctx.values.get(ACCOUNTS_SEEN) ?? new Map();
+    if (!seen.has(key)) ctx.values.set(ACCOUNTS_SEEN, seen.set(key, storedRun?.runRecord.account));
+    return storedRun;
+  }
+
+  /**
    * Reads the record of a run that must exist, and that is not being deleted.
    *
-   * @throws {MuonError} `not_found`, if there is no such run.
+   * @throws {MuonError} `not_found`, if there is no such run, or if it is not the one that a guard of the call has seen.
    */
   async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
     const storedRun = await this.read(id, call);
-    if (storedRun !== undefined && !storedRun.runRecord.deleting) return storedRun;
+    const key = this.keys.of("run", id);
+    const seen = call?.values?.get(ACCOUNTS_SEEN);
+    const isAnotherRun = seen?.has(key) && seen.get(key) !== storedRun?.runRecord.account;
+    if (storedRun !== undefined && !storedRun.runRecord.deleting && !isAnotherRun) return storedRun;
     const text = `There is no run "${publicId(id)}": it was not started, or has been deleted`;
     throw new MuonError("not_found", text, { id: WORKFLOW_ERROR_ID });
   }
