@@ -151,7 +151,7 @@ export async function assembleComponents(
       exposure,
       // Do not search a custom registry for subscribers on other brokers: publishing an event must not read a program's
       // own registry.
-      findElsewhere: ownBroker.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
+      findElsewhere: !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined
         : createOtherBrokerFinder(registry, { clock: system.clock, broker: ownBroker, brokerName }),
       timerStores: loadOnce(() => importApart(context.optional.timerStores, system.clock)),

@@ -30,9 +30,18 @@ export interface DurableSubscriber {
   readonly broker: string;
 }
 
+/** A subscription in the registry. Of the broker of a subscription that is not durable, only the kind is known. */
+interface RegisteredSubscription extends DurableSubscriber {
+  readonly topic: string;
+  readonly isDurable: boolean;
+}
+
 /**
  * Returns a durable subscriber of a topic if all its durable subscribers use another broker than this process, and the
  * process's broker has no queue of the topic. Otherwise returns `undefined`. Never rejects.
+ *
+ * If the process's broker cannot say which queues it has, all of them must be on another kind of broker, because one
+ * server may have two addresses.
  *
  * @param event `maxAge` is the maximum age of the cached registry records, in ms. `isUnheard` says that the process's
  *   broker has just reported no subscription to the topic.
@@ -70,7 +79,7 @@ export function createOtherBrokerFinder(
     readonly brokerName: () => string;
   },
 ): FindElsewhere {
-  let subscribers: Promise<readonly (DurableSubscriber & { readonly topic: string })[]> = Promise.resolve([]);
+  let subscribers: Promise<readonly RegisteredSubscription[]> = Promise.resolve([]);
   let readAt = -Infinity;
   const readSubscribers = async (previous: typeof subscribers): typeof subscribers => {
     using timeout = abortAfter(clock, REGISTRY_TIMEOUT);
@@ -81,46 +90,67 @@ export function createOtherBrokerFinder(
       const absentSubscribers = (await previous).filter(({ service }) =>
         records.every(({ name }) => name !== service)
       );
-      return records.flatMap(({ name: service, endpoints }) =>
-        endpoints.flatMap(({ metadata: { topic = "", [DURABLE_BROKER_KEY]: broker } }) =>
-          broker === undefined ? [] : [{ service, broker, topic }]
-        )
-      ).concat(absentSubscribers);
+      return records.flatMap(subscriptionsOf).concat(absentSubscribers);
     } catch {
       // Keep the previous result, and log nothing. The components that depend on the registry log its failure.
       return await previous;
     }
   };
-  const mayHaveQueue = createQueueCheck(broker, clock);
+  const hasQueue = createQueueCheck(broker, clock);
   return async (topic, { maxAge, isUnheard }) => {
     if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), readSubscribers(subscribers)];
     const all = await subscribers;
     const ownName = brokerName();
-    const other = all.find((one) => one.broker !== ownName && patternCovers(one.topic, topic));
-    if (other === undefined || all.some((one) => one.broker === ownName && patternCovers(one.topic, topic))) {
-      return undefined;
-    }
-    return isUnheard || !await mayHaveQueue(topic) ? other : undefined;
+    const other = all.find((one) =>
+      one.isDurable && one.broker !== ownName && patternCovers(one.topic, topic)
+    );
+    if (other === undefined) return undefined;
+    const ofTopic = all.filter((one) => patternCovers(one.topic, topic));
+    if (ofTopic.some((one) => one.isDurable && one.broker === ownName)) return undefined;
+    if (isUnheard) return other;
+    // The queues of a broker that is not durable, such as NSQ, look like any other subscription in the registry.
+    const isOnOwnKind = ofTopic.some((one) =>
+      (one.isDurable || !broker.can.durable) && kindOf(one.broker) === kindOf(ownName)
+    );
+    // A broker that counts no subscribers may list only some queues: Kafka hides those that the account may not read.
+    if (isOnOwnKind && broker.can.uncounted) return undefined;
+    return (await hasQueue(topic) ?? isOnOwnKind) ? undefined : other;
   };
+}
+
+function subscriptionsOf({ name: service, endpoints, nodes }: ServiceRecord): RegisteredSubscription[] {
+  const kinds = new Set(nodes.flatMap(({ metadata }) => metadata?.broker ?? []));
+  return endpoints.flatMap(({ metadata: { topic, [DURABLE_BROKER_KEY]: durableOn } }) =>
+    topic === undefined ? [] : Array.from(
+      durableOn === undefined ? kinds : [durableOn],
+      (broker) => ({ service, broker, topic, isDurable: durableOn !== undefined }),
+    )
+  );
+}
+
+/** Returns the kind of server in a broker's name. `jetstream` also stores the events that `nats` publishes. */
+function kindOf(brokerName: string): string {
+  const kind = brokerName.split(/[:#]/, 1)[0]!;
+  return kind === "jetstream" ? "nats" : kind;
 }
 
 /**
  * Creates a function that asks a broker whether it stores a queue of a topic. The registry cannot tell, because the
- * queue's service may be stopped, or know the broker by another address. If the broker does not say, it may.
+ * queue's service may be stopped, or know the broker by another address. The result is `undefined` if the broker does
+ * not say.
  */
 function createQueueCheck(
   broker: Pick<Broker, "can" | "queues">,
   clock: Clock,
-): (topic: string) => Promise<boolean> {
+): (topic: string) => Promise<boolean | undefined> {
   let topics: Promise<readonly string[] | undefined> = Promise.resolve([]);
   let readAt = -Infinity;
-  const covers = (patterns: readonly string[] | undefined, topic: string): boolean =>
-    patterns?.some((pattern) => patternCovers(pattern, topic)) ?? true;
+  const covers = (patterns: readonly string[] | undefined, topic: string): boolean | undefined =>
+    patterns?.some((pattern) => patternCovers(pattern, topic));
   return async (topic) => {
     if (!broker.can.durable && !broker.can.simulatesDurable) return false;
-    const known = await topics;
     // Listing the queues counts their events, so a queue that has been found is not looked up again.
-    if (known !== undefined && covers(known, topic) || clock.now() - readAt <= QUEUES_MAX_AGE) {
+    if (covers(await topics, topic) || clock.now() - readAt <= QUEUES_MAX_AGE) {
       return covers(await topics, topic);
     }
     readAt = clock.now();

@@ -1,13 +1,18 @@
 /** A publisher may have another broker than its subscriber. */
+// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, SILENT, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/internal/abilities.ts";
 import { createOtherBrokerFinder } from "../../../runtime/events/internal/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { simulate, VirtualClock } from "../../../testing.ts";
 import { checkBrokers } from "../../../toolkit/cli/internal/check_events.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { without } from "../../../tools/programs.ts";
+import { startServer } from "../../../tools/servers/server.ts";
 
 const [paid, seen, unheard] = ["order.paid", "order.seen", "order.unheard"].map((name) =>
   topic(name, z.string())
@@ -153,4 +158,82 @@ test("a subscriber counts as elsewhere by its patterns, until it or another subs
   );
   assert.equal(await found(subscriber("c", "order.paid", "sqlite")), "c");
   assert.equal(await found(subscriber("c", "order.paid", undefined)), undefined);
+});
+
+/** Returns the service that a publisher finds elsewhere. Each subscriber is `[service, broker, isDurable = true]`. */
+async function findElsewhere(broker, subscribers) {
+  const services = subscribers.map(([name, address, isDurable = true]) => ({
+    name,
+    nodes: [{ metadata: { broker: address.split(":")[0] } }],
+    endpoints: [{ metadata: { topic: "paid", ...isDurable && { durable_on: address } } }],
+  }));
+  const registry = {
+    watch: async function* () {
+      yield { type: "sync", services };
+    },
+  };
+  const find = createOtherBrokerFinder(registry, {
+    clock: new VirtualClock(),
+    broker: { can: BROKER_ABILITIES[broker.name], ...broker },
+    brokerName: () => `${broker.name}://a`,
+  });
+  return (await find("paid", { maxAge: 1, isUnheard: false }))?.service;
+}
+
+const denied = () => Promise.reject(new Error("This account may not list the queues"));
+
+for (
+  const broker of [
+    { name: "jetstream", queues: denied },
+    // Kafka lists only the queues that the account may see.
+    { name: "kafka", queues: () => Promise.resolve([]) },
+    { name: "googlepubsub" },
+    { name: "nats" },
+    { name: "nsq" },
+    { name: "redis", queues: denied },
+  ]
+) {
+  test(`${broker.name} cannot say which queues it has, so only another kind of broker counts as elsewhere`, async () => {
+    const [onSqlite, atOtherAddress] = [["shipping", "sqlite:/events.db"], ["mail", `${broker.name}://b`]];
+    assert.equal(await findElsewhere(broker, [onSqlite]), "shipping");
+    assert.equal(await findElsewhere(broker, [atOtherAddress]), undefined);
+    assert.equal(await findElsewhere(broker, [onSqlite, atOtherAddress]), undefined);
+    // On a durable broker, such a subscription is only a listener.
+    assert.equal(
+      await findElsewhere(broker, [onSqlite, [...atOtherAddress, false]]),
+      BROKER_ABILITIES[broker.name].durable ? "shipping" : undefined,
+    );
+    assert.equal(await findElsewhere(broker, [[...onSqlite, false]]), undefined);
+  });
+}
+
+test("NATS finds an event for a queue on SQLite, and reaches JetStream by any address", {
+  skip: without("nats"),
+}, async () => {
+  await using server = await startServer("nats");
+  const { port } = server;
+  const options = { registry: "memory", log: SILENT };
+  const handled = [];
+  const subscriberOf = (name, broker) =>
+    createService({ ...options, name, broker })
+      .subscribe(paid, (id) => void handled.push(`${name} ${id}`), { queue: name });
+  const publish = async (broker, id) => {
+    await using mesh = await connect({ ...options, broker });
+    await mesh.publish(paid, id);
+  };
+  await using shipping = subscriberOf("shipping", `sqlite:${server.setup.folder}/events.db`);
+  await shipping.start();
+  for (const kind of ["nats", "jetstream"]) {
+    await assert.rejects(publish(`${kind}://127.0.0.1:${port}`, "refused"), /shipping uses sqlite:/);
+  }
+
+  // The leading zero makes a second address, which muon cannot tell from another server's.
+  await using billing = subscriberOf("billing", `jetstream://127.0.0.1:0${port}`);
+  await billing.start();
+  for (const kind of ["nats", "jetstream"]) await publish(`${kind}://127.0.0.1:${port}`, kind);
+  await until(() => handled.includes("billing nats") && handled.includes("billing jetstream"));
+
+  // The registry no longer shows this queue, but JetStream does.
+  await billing.stop();
+  await publish(`jetstream://127.0.0.1:${port}`, "waits");
 });
