@@ -14,6 +14,7 @@ export {
 } from "./internal/dead_letters.ts";
 export {
   DELAYED_LIST_LIMITS,
+  delayedEventNameOf,
   type DelayedEventSource,
   deliverNow,
   listDelayedEvents,

@@ -1,7 +1,8 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
- * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Routes`, `Debug.RunJob`, `Debug.Work` and `Debug.Workflows`.
+ * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.CancelEvent`, `Debug.Routes`, `Debug.RunJob`, `Debug.Work`
+ * and `Debug.Workflows`.
  *
  * @module
  */
@@ -106,6 +107,8 @@ export interface DebugRecords {
   later(input: unknown): Promise<LaterList>;
   /** Makes the event `{ topic, id }` due now. Returns whether there was one. */
   deliverNow(input: unknown): Promise<boolean>;
+  /** Deletes the event for later `{ topic, id }`, as `ctx.cancelEvent` does. Returns whether there was one. */
+  cancelEvent(input: unknown): Promise<boolean>;
   /** Returns the state of the resources that a service uses; with `only`, of those whose names begin with one of its texts. */
   resources(service: ServiceDefinition, only?: readonly string[]): Promise<readonly ResourceReport[]>;
 }
@@ -306,6 +309,9 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Later: async (input, context) => await (await recordsFor(context, { service, info })).later(input),
     DeliverNow: async (input, context) => ({
       delivered: await (await recordsFor(context, { service, info })).deliverNow(input),
+    }),
+    CancelEvent: async (input, context) => ({
+      canceled: await (await recordsFor(context, { service, info })).cancelEvent(input),
     }),
     Resources: async (input, context) => {
       const records = await recordsFor(context, { service, info });

@@ -1,10 +1,12 @@
 /**
- * Finds and delivers the delayed events of the mesh: in the broker, in the outbox of `--kv`, and in the outboxes of all
- * nodes.
+ * Finds, delivers and deletes the delayed events of the mesh: in the broker, in the outbox of `--kv`, and in the outboxes
+ * of all nodes.
  *
  * @module
  */
 
+import { databases } from "../../os/db/databases.ts";
+import { stores } from "../../os/kv/stores.ts";
 import { processesOf, queryEachNode } from "../../os/shared/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import {
@@ -22,11 +24,14 @@ import { withKvOutboxes } from "./backlog.ts";
 import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";
 
 type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
+type EventName = Readonly<Record<"topic" | "id", string>>;
 
 /** The delayed events that one source has found. A source is the broker, the outbox of `--kv`, or one node. */
 interface SearchResult extends LaterList {
   /** Delivers one of these events immediately. Returns whether the event was still waiting. */
-  deliver(name: Readonly<Record<"topic" | "id", string>>): Promise<boolean>;
+  deliver(name: EventName): Promise<boolean>;
+  /** Deletes one of these events. Returns whether the event was still waiting. */
+  cancel(name: EventName): Promise<boolean>;
 }
 
 /** The default for how long a node may search its outboxes, in ms. */
@@ -56,6 +61,40 @@ export async function deliverEventNow(
   rawQuery: { readonly topic: unknown; readonly id: unknown },
   options: NodeQueryOptions,
 ): Promise<string> {
+  const { name, sources, notFound } = await findDelayedEvent(line, rawQuery, options);
+  // Request the delivery from only one source. Many nodes share an outbox, and if all got the request, a slow node
+  // could deliver a timer that the event's handler has just set again.
+  if (await sources[0]!.deliver(name)) return name.topic;
+  throw notFound;
+}
+
+/**
+ * Deletes a delayed event, and returns its topic.
+ *
+ * @throws {MuonError} `not_found`, if there is no such event; `invalid_argument`, if the id does not name one event.
+ */
+export async function cancelDelayedEvent(
+  line: CommandDependencies,
+  rawQuery: { readonly topic: unknown; readonly id: unknown },
+  options: NodeQueryOptions,
+): Promise<string> {
+  const { name, sources, notFound } = await findDelayedEvent(line, rawQuery, options);
+  // Many nodes share an outbox, so ask a further source only if it has shown another version of the timer.
+  const canceledTimes = new Set<number>();
+  for (const { events, cancel } of sources) {
+    if (events.every(({ at }) => canceledTimes.has(at)) || !await cancel(name)) continue;
+    for (const { at } of events) canceledTimes.add(at);
+  }
+  if (canceledTimes.size > 0) return name.topic;
+  throw notFound;
+}
+
+/** Returns the only delayed event that matches, the sources that have it, and the error to throw if it is gone by then. */
+async function findDelayedEvent(
+  line: CommandDependencies,
+  rawQuery: { readonly topic: unknown; readonly id: unknown },
+  options: NodeQueryOptions,
+): Promise<{ name: EventName; sources: readonly SearchResult[]; notFound: MuonError }> {
   const query = scheduledQueryOf(rawQuery);
   const { id } = query;
   if (id === undefined) throw new MuonError("invalid_argument", "Name the id of the event");
@@ -69,11 +108,9 @@ export async function deliverEventNow(
     );
   }
   const [topic] = topics;
-  // Request the delivery from only one source. Many nodes share an outbox, and if all got the request, a slow node
-  // could deliver a timer that the event's handler has just set again.
-  const resultWithEvents = searchResults.find(({ events }) => events.length > 0);
-  if (topic !== undefined && await resultWithEvents!.deliver({ topic, id })) return topic;
-  throw new MuonError("not_found", [`No event ${id} waits for later`, ...problems].join(". "));
+  const notFound = new MuonError("not_found", [`No event ${id} waits for later`, ...problems].join(". "));
+  if (topic === undefined) throw notFound;
+  return { name: { topic, id }, sources: searchResults.filter(({ events }) => events.length > 0), notFound };
 }
 
 async function searchDelayedEvents(
@@ -86,6 +123,7 @@ async function searchDelayedEvents(
   ): Promise<SearchResult> => ({
     ...await listDelayedEvents([eventStore], query),
     deliver: (name) => deliverNow([eventStore], name),
+    cancel: (name) => cancelDirectly(line, name),
   }));
   const nodes = await queryEachNode(
     processesOf(records),
@@ -106,21 +144,28 @@ async function searchNode(
     input: query,
     read: sanitizeList,
   });
+  /** Calls an endpoint of the node, and returns a flag of its response. */
+  async function change(
+    input: EventName,
+    { endpoint, flag }: Record<"endpoint" | "flag", string>,
+  ): Promise<boolean> {
+    const read = (response: Readonly<Record<string, unknown>>): boolean => response[flag] === true;
+    const { results, unread: [failed] } = await queryEachProcess(line, { ...node, endpoint, input, read });
+    if (failed !== undefined) throw failed.error;
+    return results.includes(true);
+  }
   return {
     ...list ?? { events: [], problems: unread.map(problemOf) },
-    async deliver(input) {
-      const readDeliveredFlag = ({ delivered }: { readonly delivered: unknown }): boolean =>
-        delivered === true;
-      const { results, unread: [failed] } = await queryEachProcess(line, {
-        ...node,
-        endpoint: "Debug.DeliverNow",
-        input,
-        read: readDeliveredFlag,
-      });
-      if (failed !== undefined) throw failed.error;
-      return results.includes(true);
-    },
+    deliver: (name) => change(name, { endpoint: "Debug.DeliverNow", flag: "delivered" }),
+    cancel: (name) => change(name, { endpoint: "Debug.CancelEvent", flag: "canceled" }),
   };
+}
+
+/** Deletes a timer in the command's own broker and default stores, and leaves the other events there to the services. */
+async function cancelDirectly(line: CommandDependencies, { topic, id }: EventName): Promise<boolean> {
+  const mesh = await line.mesh();
+  for (const storesByName of [mesh.use(stores), mesh.use(databases)]) storesByName.of("").leaveEvents();
+  return await mesh.cancelEvent(topic, id);
 }
 
 /** Returns the stores of delayed events that the command can read without a node: the broker, and the outbox of `--kv`. */

@@ -40,6 +40,13 @@ export function scheduledQueryOf(input: unknown): ScheduledQuery {
   );
 }
 
+/** @throws {MuonError} `invalid_argument`, if the input lacks the `topic` or the `id` of a delayed event. */
+export function delayedEventNameOf(input: unknown): Readonly<Record<"topic" | "id", string>> {
+  const { topic, id } = Object(input);
+  if (!isName(topic) || !isName(id)) throw invalidNameError();
+  return { topic, id };
+}
+
 /**
  * Lists the delayed events of several brokers and outboxes. If one source fails, the events of the other sources are
  * still listed. Secrets are redacted as in the log.
@@ -76,8 +83,7 @@ export function mergeDelayedEventLists(lists: readonly LaterList[], limit: numbe
  *   the event, the error of that source.
  */
 export async function deliverNow(sources: readonly DelayedEventSource[], input: unknown): Promise<boolean> {
-  const { topic, id } = Object(input);
-  if (!isName(topic) || !isName(id)) throw invalidNameError();
+  const { topic, id } = delayedEventNameOf(input);
   const failures: unknown[] = [];
   for (const { messages } of sources) {
     if (await messages.deliverNow?.(topic, id).catch((error): void => void failures.push(error))) return true;

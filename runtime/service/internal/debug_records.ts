@@ -20,6 +20,7 @@ import type { DebugRecords } from "../../server/debug.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { System } from "../../base/system/platform.ts";
 import {
+  delayedEventNameOf,
   type DelayedEventSource,
   deliverNow,
   listDeadLetters,
@@ -129,6 +130,11 @@ export class RestrictedDebugEndpoints implements DebugRecords {
 
   deliverNow(input: unknown): Promise<boolean> {
     return deliverNow(this.#delayedEventStores(), input);
+  }
+
+  async cancelEvent(input: unknown): Promise<boolean> {
+    const { topic, id } = delayedEventNameOf(input);
+    return await this.#options.mesh.cancelEvent(topic, id);
   }
 
   /**

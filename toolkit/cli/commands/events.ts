@@ -10,7 +10,7 @@ import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../internal/event_actions.ts";
-import { deliverDelayedEvent, printDelayedEvents } from "../internal/delayed_events.ts";
+import { deleteDelayedEvent, deliverDelayedEvent, printDelayedEvents } from "../internal/delayed_events.ts";
 import { callEachNode, recordWithOnlyNode } from "../nodes.ts";
 import { warnOfOtherBrokers } from "../internal/other_backends.ts";
 import { changeWaitingEvent, runQueueAction } from "../internal/queue_actions.ts";
@@ -39,7 +39,7 @@ const ACTION_FLAGS = [
 ] as const;
 /** The flags whose value is the name of a queue. */
 const QUEUE_FLAGS = ["pause", "resume", "waiting", "purge", "release", "delete_queue"] as const;
-/** The flags whose value is the id of an event that waits in `--queue`. */
+/** The flags whose value is the id of an event for later, or of one that waits in `--queue`. */
 const EVENT_FLAGS = ["now", "delete"] as const;
 /** The flags that filter the stored events of a topic. */
 const FILTER_FLAGS = ["since", "after", "trace", "follow", "first"] as const;
@@ -69,7 +69,7 @@ export default defineCommand({
     waiting: { type: "string", help: "List the events that wait in this queue" },
     purge: { type: "string", help: "Delete the events that wait in this queue" },
     yes: { type: "boolean", help: "With --purge or --discard: do not ask" },
-    delete: { type: "string", help: "Delete an event that waits in --queue, by its id" },
+    delete: { type: "string", help: "Delete an event for later, or one that waits in --queue, by its id" },
     release: { type: "string", help: "Let another service have this queue, with its events" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
     later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
@@ -102,7 +102,7 @@ export default defineCommand({
       to: newBrokerName,
       timeout,
     } = commandLine.flags;
-    const { later: listsDelayedEvents, id: eventId, now: idToDeliverNow } = commandLine.flags;
+    const { later: listsDelayedEvents, id: eventId } = commandLine.flags;
     const [firstActionFlag, secondActionFlag] = [...ACTION_FLAGS, "later" as const, "waiting" as const]
       .filter((flagName) => (commandLine.flags[flagName] ?? false) !== false);
     if (secondActionFlag !== undefined) {
@@ -131,9 +131,6 @@ export default defineCommand({
         "--queue goes with --again, --discard, --now, --delete or the list of dead letters",
         "muon help events",
       );
-    }
-    if (eventFlag === "delete" && commandLine.flags.queue === undefined) {
-      throw wrongUse("--delete needs the queue in which the event waits", "add --queue");
     }
     if (commandLine.words.length > 0) {
       if (firstActionFlag !== undefined) {
@@ -168,13 +165,14 @@ export default defineCommand({
         limit: commandLine.flags.first,
       });
     }
-    if (eventFlag !== undefined && commandLine.flags.queue !== undefined) {
+    if (eventFlag !== undefined) {
       const { queue, [eventFlag]: id } = commandLine.flags;
+      if (queue === undefined) {
+        const change = eventFlag === "now" ? deliverDelayedEvent : deleteDelayedEvent;
+        return await change(io, commandLine, { ...queryOptions, topic, id });
+      }
       await changeWaitingEvent(io, commandLine, { flag: eventFlag, id: id!, queue, topic });
       return 0;
-    }
-    if (idToDeliverNow !== undefined) {
-      return await deliverDelayedEvent(io, commandLine, { ...queryOptions, topic, id: idToDeliverNow });
     }
     const deadLetterQuery = { ...queryOptions, topic, queue: commandLine.flags.queue };
     if (deadLetterIdToRedeliver !== undefined) {

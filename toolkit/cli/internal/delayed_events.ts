@@ -1,5 +1,5 @@
 /**
- * `muon events --later` and `--now`, which list delayed events and deliver them early.
+ * `muon events --later`, `--now` and `--delete`, which list delayed events, deliver them early and delete them.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import { printResult } from "./event_actions.ts";
 import { DELAYED_LIST_LIMITS } from "../../../runtime/events/operator.ts";
 import type { NodeQueryOptions } from "../../inspect/dead_letters.ts";
-import { deliverEventNow, readLater } from "../../inspect/delayed_events.ts";
+import { cancelDelayedEvent, deliverEventNow, readLater } from "../../inspect/delayed_events.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { CommandError, type Io } from "../command.ts";
 import { writeNote } from "./errors.ts";
@@ -67,7 +67,9 @@ export async function printDelayedEvents(
     if (events.length === limit) {
       io.out(`These are the next ${limit}; --first, --topic and --id find others.\n`);
     }
-    io.out("\nTo deliver one now:  muon events --now EVENT\n");
+    io.out(
+      "\nTo deliver one now:  muon events --now EVENT\nTo delete one:       muon events --delete EVENT\n",
+    );
   }
   for (const problemText of problemTexts) writeNote(io, problemText, "muon doctor");
   return problemTexts.length > 0 ? 1 : 0;
@@ -84,5 +86,16 @@ export async function deliverDelayedEvent(
     topic: await deliverEventNow(commandLine, { topic, id: eventId }, options),
   };
   printResult(io, { delivered: deliveredEvent }, `Delivering ${eventId} of ${deliveredEvent.topic} now`);
+  return 0;
+}
+
+/** Deletes a delayed event. Returns the exit code. */
+export async function deleteDelayedEvent(
+  io: Io,
+  commandLine: CommandLine,
+  { topic, id, ...options }: DelayedEventQuery,
+): Promise<number> {
+  const deletedEvent = { id, topic: await cancelDelayedEvent(commandLine, { topic, id }, options) };
+  printResult(io, { deleted: deletedEvent }, `Deleted the event ${id} of ${deletedEvent.topic}`);
   return 0;
 }
