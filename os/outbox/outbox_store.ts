@@ -2,8 +2,9 @@
  * The interface between a relay and the storage in which an outbox keeps its events.
  *
  * Each event waits in the lane of one broker: the broker of the process that wrote the event. One process at a time
- * holds the lease of a lane, and publishes its events in order. A lease only prevents duplicates. The order does not
- * depend on the lease, because each relay begins with the oldest remaining event.
+ * holds the lease of a lane, and publishes its events in order. Each relay begins with the oldest remaining event, so
+ * an event's first publication keeps the order even without a lease. A relay that has lost its lease may still have a copy on
+ * its way, which only the broker can drop: see `deduplicationId`.
  *
  * @module
  */
@@ -48,6 +49,8 @@ export interface OutboxEntry {
    * the page must wait, too. @default {false}
    */
   readonly waits?: boolean;
+  /** The lane whose lease lets a relay publish the entry. The relay adds it. */
+  lane?: string;
 }
 
 /** The outcome of publishing a batch of entries. */

@@ -50,6 +50,9 @@ export const WRITER_HEADER = "Micro-Outbox-Service";
  */
 export const INTERCEPTED_HEADER = "Micro-Outbox-Intercepted";
 
+/** The header with a random id of the write that has stored an event. Events of releases before 0.4.0 lack it. */
+export const WRITE_ID_HEADER = "Micro-Outbox-Write";
+
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
   /** The id under which the event is published. It stays the same if the event is published twice. */
@@ -213,6 +216,7 @@ export function encodeWaitingEvent(
       }),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
       ...intercepted !== undefined && { [INTERCEPTED_HEADER]: "1" },
+      [WRITE_ID_HEADER]: uuid(entropy),
     },
     body,
     broker: brokerName(),

@@ -136,6 +136,11 @@ export interface PublishMessageOptions {
   readonly delay?: number | undefined;
   /** Lets the broker store the message in a batch with others. A broker may ignore it. @default {no order is asked for} */
   readonly inSequence?: InSequence | undefined;
+  /**
+   * @internal An id that only the copies of this message share. If the broker has stored a message with this id lately, it
+   * may report success without storing this one. @default {each message is stored}
+   */
+  readonly deduplicationId?: string | undefined;
 }
 
 /**

@@ -69,6 +69,7 @@ export { OrderedBatches } from "./internal/ordered_batches.ts";
 export { checkSequencePosition } from "./internal/position.ts";
 export {
   checkRetention,
+  DEDUPLICATION_WINDOW,
   deletedQueueRowOf,
   DISK_RETENTION,
   eventsDeletedError,
@@ -263,14 +264,14 @@ class DriverBroker implements Broker {
   }
 
   #publishNow(topic: string, message: Message, options: PublishMessageOptions): Promise<number> {
-    const { signal, inSequence } = options;
+    const { signal, inSequence, deduplicationId } = options;
     const { platform } = this.#context.system;
     if (inSequence === undefined || this.#driver.publishAll === undefined || platform === undefined) {
       return this.#driver.publish(topic, message, options);
     }
     const sequence = this.#sequences.get(inSequence.sequence) ?? new PublishSequence(this.#driver, platform);
     this.#sequences.set(inSequence.sequence, sequence);
-    const stored = sequence.add({ topic, message, signal });
+    const stored = sequence.add({ topic, message, signal, deduplicationId });
     inSequence.queued();
     return stored;
   }

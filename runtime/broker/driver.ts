@@ -5,7 +5,15 @@
  * @module
  */
 
-import type { BrokerAbilities, Message, QueueState, ReadFrom, ReadOptions, StoredMessage } from "./broker.ts";
+import type {
+  BrokerAbilities,
+  Message,
+  PublishMessageOptions,
+  QueueState,
+  ReadFrom,
+  ReadOptions,
+  StoredMessage,
+} from "./broker.ts";
 import type { Inbox, InboxOptions, MemoryDeadLetters } from "./inbox.ts";
 import type { Member } from "./internal/member.ts";
 import type { QueueControl } from "./queue_control.ts";
@@ -45,6 +53,8 @@ export interface TopicMessage {
   readonly topic: string;
   /** The message. */
   readonly message: Message;
+  /** @internal As in the options of `publish`. @default {each message is stored} */
+  readonly deduplicationId?: string | undefined;
 }
 
 /** What all drivers have. Topics, options and the size of messages are checked before a method is called. */
@@ -79,7 +89,7 @@ export interface DriverBase extends AsyncDisposable {
   publish(
     topic: string,
     message: Message,
-    options: { readonly signal?: AbortSignal | undefined },
+    options: Pick<PublishMessageOptions, "signal" | "deduplicationId">,
   ): Promise<number>;
   /**
    * Sends several messages together, and returns for each message what `publish` would return. The method must preserve

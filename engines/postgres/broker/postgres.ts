@@ -27,6 +27,7 @@ import {
   OrderedBatches,
   RETENTION_FLAG,
 } from "../../../runtime/broker/create_broker.ts";
+import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import { readTopic } from "./history.ts";
 import { postgresQueueRecords } from "./queue_records.ts";
 import { postgresSchedule } from "./delayed_events.ts";
@@ -96,7 +97,14 @@ export interface PostgresBroker extends Broker {
   readonly deadLetters: DeadLetters;
 }
 
-type OutgoingEvent = ReturnType<typeof messageColumnsOf> & { readonly topic: string };
+type OutgoingEvent = ReturnType<typeof messageColumnsOf> & {
+  readonly topic: string;
+  readonly relayed: string | undefined;
+};
+
+function outgoingEventOf({ topic, message, deduplicationId }: TopicMessage): OutgoingEvent {
+  return { ...messageColumnsOf(message), topic, relayed: deduplicationId };
+}
 
 /**
  * Connects to PostgreSQL, and creates the broker's tables if they are missing.
@@ -179,8 +187,13 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     async send(events) {
       const topics = [...new Set(events.map(({ topic }) => topic))];
       await Promise.all(topics.map((topic) => sweeper.retain(topic, "publisher")));
+      // Drop the copies within the batch here, because the server finds only those of earlier batches.
+      const relayedIds = new Set<string>();
+      const distinctEvents = events.filter(({ relayed }) =>
+        relayed === undefined || !relayedIds.has(relayed) && relayedIds.add(relayed)
+      );
       const eventsJson = JSON.stringify(
-        events.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
+        distinctEvents.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
       );
       const rows = await brokerDatabase.publisher.run((session) => {
         const pendingAppend = session.prepared<{ receivers: number }>(APPEND_SQL, [
@@ -207,10 +220,10 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         throw new TypeError(`The topic ${JSON.stringify(topic)} is no valid Unicode`);
       }
     },
-    publish: (topic, message, { signal }) =>
-      untilAborted(outgoingBatches.add({ ...messageColumnsOf(message), topic }, signal), signal),
+    publish: (topic, message, { signal, deduplicationId }) =>
+      untilAborted(outgoingBatches.add(outgoingEventOf({ topic, message, deduplicationId }), signal), signal),
     publishAll(messages, { signal }) {
-      const events = messages.map(({ topic, message }) => ({ ...messageColumnsOf(message), topic }));
+      const events = messages.map(outgoingEventOf);
       return untilAborted(Promise.all(events.map((event) => outgoingBatches.add(event, signal))), signal);
     },
 

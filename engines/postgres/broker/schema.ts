@@ -36,11 +36,11 @@ import {
  * The revision of the SQL functions, which increases with each change within one format. A process of any revision can
  * use the functions of any other revision.
  */
-const FUNCTIONS_REVISION = 5;
+const FUNCTIONS_REVISION = 6;
 /** The first revision that has `muon_broker_catch_up`. */
 const CATCH_UP_REVISION = 2;
-/** The relations that only other programs use. Dropping them loses no event. */
-const EXTERNAL_USE_RELATIONS: readonly string[] = ["muon_broker_outgoing", "muon_events"];
+/** The relations without which muon can publish and subscribe. Dropping them loses no event. */
+const OPTIONAL_RELATIONS: readonly string[] = ["muon_broker_outgoing", "muon_events", "muon_broker_relayed"];
 /**
  * A short lock timeout for schema changes, because other statements queue behind a change that waits for its lock.
  * Failing early also keeps those statements out of a deadlock.
@@ -202,7 +202,7 @@ export class BrokerSchema {
     );
     if (revisionOf(found) >= FUNCTIONS_REVISION && missingRelations.length === 0) return FUNCTIONS_REVISION;
 
-    const lostTables = missingRelations.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
+    const lostTables = missingRelations.filter((name) => !OPTIONAL_RELATIONS.includes(name));
     // Create the functions as the owner of the tables, because some functions run with the privileges of their owner.
     const setOwnerRoleSql = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {

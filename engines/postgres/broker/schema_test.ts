@@ -139,6 +139,31 @@ describe("the tables of the postgres broker", { skip }, () => {
     });
   });
 
+  test("old deduplication ids are deleted, and a role without their table stores each copy", async () => {
+    await (await open(url))[Symbol.asyncDispose]();
+    await using broker = await open(await restricted("relay"), { log, retention: 200 });
+    await (await broker.subscribe("t", () => {}, { queue: "q" })).drain();
+    const publish = (id) => broker.publish("t", messageOf(id), { deduplicationId: id });
+    await publish("new");
+    await sql(
+      url,
+      "INSERT INTO muon_broker_relayed SELECT n, now() - interval '21 min' FROM generate_series(1, 3000) n",
+    );
+    await until(async () => (await sql(url, "TABLE muon_broker_relayed")).length === 1);
+    await publish("new");
+    assert.equal((await sql(url, "TABLE muon_events")).length, 1);
+    for (
+      const change of ["REVOKE INSERT ON muon_broker_relayed FROM relay", "DROP TABLE muon_broker_relayed"]
+    ) {
+      await operate(change);
+      await publish("new");
+    }
+    assert.equal((await sql(url, "TABLE muon_events")).length, 3);
+    await broker.publish("unread", messageOf("1"));
+    await until(async () => (await sql(url, "TABLE muon_events")).length === 3);
+    assert.doesNotMatch(lines.join(), /cannot be deleted|rows are lost/);
+  });
+
   test("a restricted role uses the functions of 7c65f33, unless their sequence is behind", async () => {
     await restoreRelease();
     const address = await restricted("billing");

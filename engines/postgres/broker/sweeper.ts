@@ -4,12 +4,24 @@
  * @module
  */
 
-import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/create_broker.ts";
+import {
+  DEDUPLICATION_WINDOW,
+  DISK_RETENTION,
+  nextRetention,
+  type TopicRole,
+} from "../../../runtime/broker/create_broker.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { PostgresDeadLetters } from "./dead_letters.ts";
 import type { BrokerDatabase } from "./server.ts";
-import { BATCH_ROWS, distinctValuesSql, epochMsSql, functionSettingsSql, msFromNowSql } from "./tables.ts";
+import {
+  BATCH_ROWS,
+  CAN_DEDUPLICATE_SQL,
+  distinctValuesSql,
+  epochMsSql,
+  functionSettingsSql,
+  msFromNowSql,
+} from "./tables.ts";
 
 /** The minimum and maximum time between two sweeps, in ms. */
 const SWEEP_INTERVAL = { least: 200, most: 60_000 } as const;
@@ -32,6 +44,12 @@ WITH RECURSIVE ${distinctValuesSql("queue", "muon_broker_work")}, orphan AS (
   DELETE FROM muon_broker_work WHERE queue = (TABLE orphan) AND position = ANY (ARRAY(
     SELECT position FROM muon_broker_work WHERE queue = (TABLE orphan) ORDER BY position LIMIT ${BATCH_ROWS}))
 ) TABLE orphan`;
+/** Deletes one batch, and returns a row if it should run again. */
+const DELETE_OLD_RELAYED_SQL = `
+WITH deleted AS (
+  DELETE FROM muon_broker_relayed WHERE ctid = ANY (ARRAY(SELECT ctid FROM muon_broker_relayed
+    WHERE time < now() - interval '${DEDUPLICATION_WINDOW} ms' ORDER BY time LIMIT ${BATCH_ROWS} FOR UPDATE SKIP LOCKED)) RETURNING 1
+) SELECT FROM deleted HAVING count(*) = ${BATCH_ROWS}`;
 /** Lists the topics from the events table, so that it also finds topics that were published to only through SQL. */
 const LIST_TOPICS_SQL = `WITH RECURSIVE ${
   distinctValuesSql("topic", "muon_broker_event")
@@ -165,6 +183,9 @@ export class Sweeper implements Disposable {
     this.#database.checkAgain();
     await query(DELETE_OLD_QUEUES_SQL);
     while ((await query(DELETE_ORPHANED_WORK_SQL)).length > 0);
+    if ((await query(`SELECT WHERE ${CAN_DEDUPLICATE_SQL}`)).length > 0) {
+      while ((await query(DELETE_OLD_RELAYED_SQL)).length > 0);
+    }
     await deadLetters.count();
     for (const { value: topic } of await query<{ value: string }>(LIST_TOPICS_SQL)) {
       for (let after: string | null = "0"; after !== null;) {

@@ -70,6 +70,7 @@ export function functionSettingsSql(schema: string): string {
  *     the last number.
  * - dead: the dead letters.
  * - later: the delayed events that are not due yet.
+ * - relayed: the deduplication ids of the latest events from outboxes.
  * - outgoing: the events of `muon_publish`, until their transaction commits.
  */
 const CREATE_TABLE_SQL: Readonly<Record<string, string>> = {
@@ -102,6 +103,9 @@ CREATE INDEX ON muon_broker_dead(position);`,
 CREATE TABLE muon_broker_later(topic text COLLATE "C", id text COLLATE "C", number bigint GENERATED ALWAYS AS IDENTITY,
   at float8 NOT NULL, key text, header text NOT NULL, body bytea NOT NULL, PRIMARY KEY (topic, id));
 CREATE INDEX ON muon_broker_later(at, number);`,
+  muon_broker_relayed: `
+CREATE TABLE muon_broker_relayed(id text COLLATE "C" PRIMARY KEY, time timestamptz NOT NULL DEFAULT now());
+CREATE INDEX ON muon_broker_relayed(time);`,
   muon_broker_outgoing: `
 CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`,
 };
@@ -117,6 +121,11 @@ const ADDED_COLUMNS = [
 
 /** The condition of the index of postponed events, which have a due time, but have used no attempt. */
 export const IS_POSTPONED_SQL = "attempt = 0 AND due >= 'epoch'";
+
+/** SQL that tests whether the table of deduplication ids exists, and the role may read, fill and sweep it. */
+export const CAN_DEDUPLICATE_SQL: string = ["SELECT", "INSERT", "UPDATE", "DELETE"].map((privilege) =>
+  `has_table_privilege(to_regclass('muon_broker_relayed'), '${privilege}')`
+).join(" AND ");
 
 /** The names of the tables and the view. */
 export const BROKER_RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
@@ -205,7 +214,9 @@ ${triggerStatements.join("\n")}`;
 /**
  * Returns the statements that create the functions that add events, and the view.
  *
- * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It does not send a
+ * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It drops an event whose
+ * field `relayed` has a deduplication id that it knows. Only that field can cause the text that it searches for, because
+ * all other quotes are escaped. The function does not send a
  * notification, because `NOTIFY` takes a server-wide lock and holds it until the commit has reached the disk and the
  * standby.
  *
@@ -233,9 +244,18 @@ CREATE OR REPLACE FUNCTION muon_broker_append(topics jsonb, events json) RETURNS
 DECLARE names text[] := ARRAY(SELECT jsonb_array_elements_text(topics));
 BEGIN
   PERFORM muon_broker_lock(names);
-  INSERT INTO muon_broker_event(topic, id, key, header, body)
-    SELECT names[topic], id, key, header, decode(body, 'base64')
-    FROM json_to_recordset(events) AS event(topic int, id text, key text, header text, body text);
+  IF strpos(events::text, '"relayed":') > 0 AND ${CAN_DEDUPLICATE_SQL} THEN
+    WITH event AS (
+      SELECT * FROM json_to_recordset(events) AS event(topic int, id text, key text, header text, body text, relayed text)
+    ), unknown AS (
+      INSERT INTO muon_broker_relayed(id) SELECT relayed FROM event WHERE relayed IS NOT NULL ON CONFLICT DO NOTHING RETURNING id
+    ) INSERT INTO muon_broker_event(topic, id, key, header, body)
+      SELECT names[topic], id, key, header, decode(body, 'base64') FROM event WHERE relayed IS NULL OR relayed IN (TABLE unknown);
+  ELSE
+    INSERT INTO muon_broker_event(topic, id, key, header, body)
+      SELECT names[topic], id, key, header, decode(body, 'base64')
+      FROM json_to_recordset(events) AS event(topic int, id text, key text, header text, body text);
+  END IF;
   RETURN QUERY SELECT (SELECT count(*)::int FROM muon_broker_queue q WHERE q.topic = names[n] AND (q.name IS NOT NULL OR
       EXISTS (SELECT FROM muon_broker_member WHERE queue = q.id AND until > statement_timestamp())))
     FROM generate_subscripts(names, 1) n ORDER BY n;

@@ -105,9 +105,15 @@ export class RedisStore implements LetterStore {
       this.#keyspace.key("queues", topic),
       this.#keyspace.key("alone", topic),
     ]);
-    const args: unknown[] = [keys.length + 1, ...keys, this.#keyspace.key("topics"), ...topics];
+    const args: unknown[] = [
+      keys.length + 2,
+      ...keys,
+      this.#keyspace.key("relayed"),
+      this.#keyspace.key("topics"),
+      ...topics,
+    ];
     let bytesToSend = 0;
-    for (const { topic, message: { id, header, body, key } } of events) {
+    for (const { topic, message: { id, header, body, key }, deduplicationId = "" } of events) {
       const topicNumber = topics.indexOf(topic) + 1;
       args.push(
         topicNumber,
@@ -115,6 +121,7 @@ export class RedisStore implements LetterStore {
         JSON.stringify(header),
         commandArgumentOf(body),
         key === undefined ? "" : `=${key}`,
+        deduplicationId,
       );
       bytesToSend += body.length;
     }

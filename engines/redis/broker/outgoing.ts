@@ -5,8 +5,8 @@
  */
 
 import type { Platform } from "../../../runtime/base/system/platform.ts";
-import type { Message } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/create_broker.ts";
+import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import { Batches, MAX_BATCH_ITEMS } from "../client/batches.ts";
 
 /**
@@ -17,19 +17,19 @@ import { Batches, MAX_BATCH_ITEMS } from "../client/batches.ts";
  * key, each batch waits for the previous batch. Batches without keys do not wait.
  */
 export function createTopicPublisher(
-  send: (messages: readonly Message[]) => Promise<number>,
+  send: (messages: readonly TopicMessage[]) => Promise<number>,
   platform: Pick<Platform, "endOfTurn">,
-): (message: Message, signal: AbortSignal | undefined) => Promise<number> {
-  const sizeOf = ({ body }: Message): number => body.length;
-  const unorderedBatches = new Batches<Message, number>({ platform, sizeOf, send });
-  const orderedBatches = new OrderedBatches<Message, number>({
+): (event: TopicMessage, signal: AbortSignal | undefined) => Promise<number> {
+  const sizeOf = ({ message }: TopicMessage): number => message.body.length;
+  const unorderedBatches = new Batches<TopicMessage, number>({ platform, sizeOf, send });
+  const orderedBatches = new OrderedBatches<TopicMessage, number>({
     platform,
     sizeOf,
     most: MAX_BATCH_ITEMS,
     send: (messages) => send(messages).then((receivers) => () => receivers),
   });
-  return (message, signal) =>
-    message.key === undefined && orderedBatches.sent === undefined
-      ? unorderedBatches.add(message)
-      : orderedBatches.add(message, signal);
+  return (event, signal) =>
+    event.message.key === undefined && orderedBatches.sent === undefined
+      ? unorderedBatches.add(event)
+      : orderedBatches.add(event, signal);
 }

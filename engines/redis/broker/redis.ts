@@ -225,19 +225,16 @@ function redisDriver(
         awaitWrite([topic], delayedEventSchedule.add(topic, message, addOptions)),
     },
 
-    publish(topic, message, { signal }) {
+    publish(topic, message, { signal, deduplicationId }) {
       let publishToTopic = publishersByTopic.get(topic);
       if (publishToTopic === undefined) {
         publishToTopic = createTopicPublisher(async (messages) => {
-          const [receiverCount] = await awaitWrite(
-            [topic],
-            store.publish(messages.map((message) => ({ topic, message }))),
-          );
+          const [receiverCount] = await awaitWrite([topic], store.publish(messages));
           return receiverCount!;
         }, system.platform);
         publishersByTopic.set(topic, publishToTopic);
       }
-      return untilAborted(publishToTopic(message, signal), signal);
+      return untilAborted(publishToTopic({ topic, message, deduplicationId }, signal), signal);
     },
 
     publishAll: (messages, { signal }) =>

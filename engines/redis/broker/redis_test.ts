@@ -46,6 +46,26 @@ describe("redis broker", { skip }, () => {
     }
   });
 
+  test("old deduplication ids are deleted, and an account without the rights for them stores each copy", async () => {
+    await flush(url);
+    const admin = new Redis(url);
+    using _ = { [Symbol.dispose]: () => admin.disconnect() };
+    await admin.acl("SETUSER", "relay", "on", ">pw", "~*", "&*", "+@all");
+    await using broker = await open(url.replace("//", "//relay:pw@"), { retention: 100 });
+    await (await broker.subscribe("t", () => {}, { queue: "q" })).drain();
+    const publish = (id) => broker.publish("t", messageOf(id), { deduplicationId: id });
+    await publish("new");
+    const [[relayed], [events]] = [await admin.keys("*relayed"), await admin.keys("*events*")];
+    const old = Date.now() / 1_000 - 21 * 60;
+    await admin.zadd(relayed, ...Array.from({ length: 15_000 }, (_, n) => [old, n]).flat());
+    await until(async () => await admin.zcard(relayed) === 1);
+    await publish("new");
+    assert.equal(await admin.xlen(events), 1);
+    await admin.acl("SETUSER", "relay", "-zscore", "-zadd");
+    await publish("new");
+    assert.equal(await admin.xlen(events), 2);
+  });
+
   test("dead letters outlive their process, and can be delivered again from another one", async () => {
     await flush(url);
     let broken = true;

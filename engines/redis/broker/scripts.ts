@@ -21,6 +21,7 @@
  * | `muon:later` | sorted set | topics with delayed events, by the time when their first event is due |
  * | `muon:later-times:TOPIC` | sorted set | the sequence number and id of each delayed event, by due time |
  * | `muon:later-events:TOPIC` | hash | `=ID` → the delayed event; `count` → the last sequence number |
+ * | `muon:relayed` | sorted set | the deduplication ids of the latest events from outboxes, by their time in seconds |
  * | `muon:id` | string | a random id of the broker, created when an outbox first requests it |
  * | `muon:retention` | hash | topic → its retention in ms, or 0 for the default; unlisted topics are not swept |
  * | `muon:dead` | stream | dead letters, with a copy of the event |
@@ -99,32 +100,50 @@ return { #found, found[1] and found[#found][1] or '' }`,
   /**
    * Adds events to their topics.
    *
-   * KEYS: the keys `events`, `queues` and `alone` of each topic, and then the key `topics`.
+   * KEYS: the keys `events`, `queues` and `alone` of each topic, and then the keys `relayed` and `topics`.
    *
-   * ARGV: the topics, and then for each event: the 1-based index of its topic, id, header, body, and "=key" or "".
+   * ARGV: the topics, and then for each event: the 1-based index of its topic, id, header, body, "=key" or "", and
+   * its deduplication id or "".
    *
    * Returns the number of receivers of each topic.
    */
   muonPublish: {
     lua: `
 local t = redis.call('TIME')
-local topics, receivers = (#KEYS - 1) / 3, {}
+local topics, receivers = (#KEYS - 2) / 3, {}
 ${requirePermissions("SADD")}
 for n = 1, topics do
   receivers[n] = redis.call('HLEN', KEYS[3 * n - 1]) + redis.call('ZCOUNT', KEYS[3 * n], t[1] * 1000, '+inf')
   -- Redis undoes nothing, so a user without the right to the channel must fail before an event is stored.
   redis.call('PUBLISH', KEYS[3 * n - 2], '')
 end
-for i = topics + 1, #ARGV, 5 do
-  local events, key = KEYS[3 * ARGV[i] - 2], ARGV[i + 4]
-  if key == '' then
-    redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3])
-  else
-    redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3], 'key', string.sub(key, 2))
+-- Use pcall for the deduplication ids, so that a user without the rights for them can still publish.
+local relayed = KEYS[#KEYS - 1]
+for i = topics + 1, #ARGV, 6 do
+  local events, key, id = KEYS[3 * ARGV[i] - 2], ARGV[i + 4], ARGV[i + 5]
+  if id == '' or type(redis.pcall('ZSCORE', relayed, id)) ~= 'string' then
+    if key == '' then
+      redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3])
+    else
+      redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3], 'key', string.sub(key, 2))
+    end
+    -- Record the id only now, because XADD may fail.
+    if id ~= '' then redis.pcall('ZADD', relayed, t[1], id) end
   end
 end
 redis.call('SADD', KEYS[#KEYS], unpack(ARGV, 1, topics))
 return receivers`,
+  },
+
+  /**
+   * Deletes a batch of deduplication ids. KEYS: relayed. ARGV: their minimum age in seconds. Returns 1 if more are left.
+   */
+  muonForgetRelayed: {
+    numberOfKeys: 1,
+    lua: `
+local old = redis.pcall('ZCOUNT', KEYS[1], '-inf', redis.call('TIME')[1] - ARGV[1])
+if type(old) ~= 'number' or old == 0 then return 0 end
+return redis.pcall('ZREMRANGEBYRANK', KEYS[1], 0, math.min(old, 10000) - 1) == 10000 and 1 or 0`,
   },
 
   /**

@@ -4,7 +4,12 @@
  * @module
  */
 
-import { nextRetention, type TopicRole, UNSET_RETENTION } from "../../../runtime/broker/create_broker.ts";
+import {
+  DEDUPLICATION_WINDOW,
+  nextRetention,
+  type TopicRole,
+  UNSET_RETENTION,
+} from "../../../runtime/broker/create_broker.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
@@ -142,6 +147,8 @@ export class Sweeper {
         ]) ===
           null
       ) return;
+      const forgetArgs = [this.#keyspace.key("relayed"), isMemoryFull ? 0 : DEDUPLICATION_WINDOW / 1_000];
+      while (await this.#keyspace.call("muonForgetRelayed", forgetArgs) === 1);
       for (const [topic, value] of storedRetentionByTopic) {
         await this.#sweepTopic(topic, { retention: Number(value), full: isMemoryFull });
       }

@@ -8,6 +8,7 @@ import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ReadFrom, StoredMessage } from "../../../runtime/broker/broker.ts";
 import { countToReachBytes } from "../../../runtime/broker/rules.ts";
 import {
+  DEDUPLICATION_WINDOW,
   DISK_RETENTION,
   eventsDeletedError,
   UNSET_RETENTION,
@@ -144,6 +145,7 @@ export class EventHistory {
     for (let id = selectNextQueueId.get(0)!.id!; id !== null; id = selectNextQueueId.get(id)!.id!) {
       while (deleteOrphanedWork.run(id, id, id, STEP_LIMITS.rows).changes > 0) yield;
     }
+    yield* this.#forgetRelayed(now, STEP_LIMITS.rows);
     for (const { name } of sql("SELECT name FROM topic").all()) {
       const cutoffTime = (): number => now - this.#retentionOf(String(name));
       yield* this.#deletePassedEvents(String(name), { cutoffTime, rowsPerStep: STEP_LIMITS.rows });
@@ -158,6 +160,7 @@ export class EventHistory {
    */
   *sweepFullFile(now: number, onDeleted: (topic: string, events: number) => void): Generator<void, void> {
     const namedQueue = this.#sql("SELECT 1 FROM queue WHERE topic=? AND name IS NOT NULL");
+    yield* this.#forgetRelayed(now, ROWS_PER_STEP_IF_FULL);
     for (const topic of this.#sql("SELECT name FROM topic").all().map(({ name }) => String(name))) {
       const isEarly = (): boolean =>
         this.retention(topic) === UNSET_RETENTION && namedQueue.get(topic) !== undefined;
@@ -169,6 +172,14 @@ export class EventHistory {
       yield;
       if (events > 0 && isEarly()) onDeleted(topic, events);
     }
+  }
+
+  *#forgetRelayed(now: number, rowsPerStep: number): Generator<void, void> {
+    // Also delete ids of the far future, which a wrong clock has stored. They would hide all later ids from this statement.
+    const deleteOldest = this.#sql(
+      "DELETE FROM relayed WHERE abs(time-?)>=? AND number IN (SELECT number FROM relayed ORDER BY number LIMIT ?)",
+    );
+    while (deleteOldest.run(now, DEDUPLICATION_WINDOW, rowsPerStep).changes > 0) yield;
   }
 
   /**

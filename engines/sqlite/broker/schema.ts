@@ -66,12 +66,14 @@ CREATE TABLE IF NOT EXISTS deleted(topic TEXT PRIMARY KEY, position INTEGER NOT 
  *
  * topic: how long the events of a topic are kept. The events of a topic without a row are never deleted.
  * later: delayed events that are not due yet.
+ * relayed: the deduplication ids of the latest events from outboxes.
  */
 const ADDED_TABLES = `
 CREATE TABLE IF NOT EXISTS topic(name TEXT PRIMARY KEY, retention INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
   at INTEGER NOT NULL, header TEXT NOT NULL, body BLOB NOT NULL, UNIQUE(topic, id));
-CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
+CREATE INDEX IF NOT EXISTS later_at ON later(at);
+CREATE TABLE IF NOT EXISTS relayed(number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, time INTEGER NOT NULL);`;
 
 /**
  * Columns that a file of this version may lack. Releases that do not know these columns ignore them.

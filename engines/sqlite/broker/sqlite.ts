@@ -107,8 +107,8 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     },
     letters: deadLetters,
     schedule: sqliteSchedule(file, clock),
-    publish: (topic, message, { signal }) =>
-      file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), {
+    publish: (topic, message, { signal, deduplicationId }) =>
+      file.writeDurably(({ store }) => store.append({ topic, message, deduplicationId }, clock.wall()), {
         signal,
         topic,
         messages: [message],
@@ -117,7 +117,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       const openedFile = await file.open();
       for (const { topic } of messages) file.retain(openedFile, topic, "publisher");
       return await file.writeDurably(
-        ({ store }) => messages.map(({ topic, message }) => store.append(topic, message, clock.wall())),
+        ({ store }) => messages.map((message) => store.append(message, clock.wall())),
         { signal, messages: messages.map(({ message }) => message) },
       );
     },

@@ -204,6 +204,20 @@ describe("sqlite broker", () => {
     assert.match(lines[0], /^warn .*shortens the retention.* topic=ledger from="365 days" to="1 s"/);
   });
 
+  test("a deduplication id is kept for 20 minutes, also over a restart", async () => {
+    using at = directory();
+    const clock = fileClock();
+    const counts = [];
+    for (const minutes of [0, 19, 12]) {
+      await using broker = open(at.path, clock);
+      await broker.publish("other", messageOf("1"));
+      await clock.advance(minutes * 60_000);
+      await broker.publish("t", messageOf("1"), { deduplicationId: "1" });
+      counts.push((await Array.fromAsync(broker.read("t", {}))).length);
+    }
+    assert.deepEqual(counts, [1, 1, 2]);
+  });
+
   test("an event for later is kept for months, whatever the retention, and through restarts", async () => {
     using at = directory();
     const clock = fileClock();

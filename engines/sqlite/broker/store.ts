@@ -7,6 +7,7 @@
 
 import type { SqlValue } from "../../../runtime/base/system/database.ts";
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
+import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import { countToReachBytes } from "../../../runtime/broker/rules.ts";
 import {
   deletedQueueRowOf,
@@ -98,9 +99,11 @@ export class EventStore {
     this.#receiverCount = undefined;
   }
 
-  /** Adds an event. Returns the number of queues and subscriptions that receive it. */
-  append(topic: string, { id, key, header, body }: Message, now: number): number {
-    this.#statements.append.run(topic, id, key ?? null, JSON.stringify(header), body, now);
+  /** Adds an event, unless it is a copy. Returns the number of queues and subscriptions that receive it. */
+  append({ topic, message: { id, key, header, body }, deduplicationId }: TopicMessage, now: number): number {
+    if (deduplicationId === undefined || this.#statements.addRelayed.run(deduplicationId, now).changes > 0) {
+      this.#statements.append.run(topic, id, key ?? null, JSON.stringify(header), body, now);
+    }
     // Count the receivers only once for consecutive events of the same topic in one transaction.
     if (this.#receiverCount?.topic !== topic) {
       this.#receiverCount = { topic, count: Number(this.#statements.audience.get(topic, now)!.n) };
@@ -417,6 +420,7 @@ function claimOf(row: Row, attempt: number, interrupted: boolean): Claim {
 function prepareStatements(sql: StatementCache) {
   return {
     append: sql("INSERT INTO event(topic, id, key, header, body, time) VALUES(?, ?, ?, ?, ?, ?)"),
+    addRelayed: sql("INSERT OR IGNORE INTO relayed(id, time) VALUES(?, ?)"),
     audience: sql(`SELECT count(*) AS n FROM queue q WHERE topic=? AND
       (name IS NOT NULL OR EXISTS(SELECT 1 FROM member WHERE queue=q.id AND until>?))`),
     head: sql("SELECT seq FROM sqlite_sequence WHERE name='event'"),

@@ -13,7 +13,9 @@ export class LaneLeases {
   readonly #clock: Clock;
   /** For each lane whose lease is held, the time at which the lease expires, on the monotonic clock. */
   readonly #expiryByLane = new Map<string, number>();
+  readonly #lossListeners = new Set<(lane: string) => void>();
   #renewalTimer: Timer | undefined;
+  #expiryTimer: Timer | undefined;
   /** The last queued lease operation. Operations run one at a time, because a renewal must not overtake a release. */
   #lastOperation: Promise<unknown> = Promise.resolve();
 
@@ -30,6 +32,12 @@ export class LaneLeases {
     return (this.#expiryByLane.get(lane) ?? -Infinity) > this.#clock.now();
   }
 
+  /** Calls a function when a lease expires or passes to another process, until the result is disposed. */
+  onLoss(listener: (lane: string) => void): Disposable {
+    this.#lossListeners.add(listener);
+    return { [Symbol.dispose]: () => void this.#lossListeners.delete(listener) };
+  }
+
   /**
    * Takes the leases of `lanes` that are free, and releases the leases of all other lanes. Returns the lanes whose
    * leases this process holds afterwards.
@@ -42,6 +50,7 @@ export class LaneLeases {
       for (const lane of [...this.#expiryByLane.keys()]) {
         if (lanes.includes(lane)) continue;
         this.#expiryByLane.delete(lane);
+        this.#watchExpiry();
         // Ignore a failed release: the lease then simply expires.
         await this.#store.release(lane).catch(() => {});
       }
@@ -56,7 +65,22 @@ export class LaneLeases {
     const leaseDuration = leaseDurationFor(this.#store.wait);
     if (await this.#store.lease(lane, leaseDuration)) {
       this.#expiryByLane.set(lane, requestedAt + leaseDuration);
-    } else this.#expiryByLane.delete(lane);
+    } else if (this.#expiryByLane.delete(lane)) this.#reportLoss(lane);
+    this.#watchExpiry();
+  }
+
+  #watchExpiry(): void {
+    this.#expiryTimer?.cancel();
+    const now = this.#clock.now();
+    for (const [lane, expiry] of this.#expiryByLane) if (expiry <= now) this.#reportLoss(lane);
+    const timeLeft = Math.min(...this.#expiryByLane.values().filter((expiry) => expiry > now)) - now;
+    this.#expiryTimer = timeLeft === Infinity
+      ? undefined
+      : this.#clock.after(Math.ceil(timeLeft), () => this.#watchExpiry());
+  }
+
+  #reportLoss(lane: string): void {
+    for (const listener of this.#lossListeners) listener(lane);
   }
 
   #scheduleRenewal(): void {

@@ -153,6 +153,26 @@ test("a batch ends when one of its two leases is lost", async () => {
   assert.deepEqual([shop.heard, world.keys(LEASES)], [["own"], ["muon.outbox.relay"]]);
 });
 
+for (const loss of ["is taken", "expires"]) {
+  test(`a publication is aborted when its lease ${loss}`, async () => {
+    await using world = await start(inKv);
+    const shop = await world.process("a");
+    const signals = [];
+    shop.mesh.broker.publish = (
+      _topic,
+      _message,
+      { signal },
+    ) => (signals.push(signal), new Promise(() => {}));
+    await shop.write("a", "1");
+    await world.clock.advance(400);
+    if (loss === "is taken") await world.put(world.keys(LEASES)[0], "other");
+    else world.hooks.commit = () => Promise.reject(new Error("no connection"));
+    assert.equal(signals[0].aborted, false);
+    await world.clock.advance(loss === "is taken" ? 100 : 1_600);
+    assert.match(signals[0].reason?.detail, /lost its lease/);
+  });
+}
+
 test("a lease that another process has taken is not released", async () => {
   await using world = await start(inKv);
   const lease = `muon.outbox.relays/${encodeURIComponent("redis://a:6379")}`;

@@ -12,6 +12,7 @@ import { isWithdrawal } from "../internal/broker_timers.ts";
 import type { BatchOutcome, OutboxEntry, RelaySource } from "../outbox_store.ts";
 import { serviceNamesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
 import { FailingTopics, FAILURE_GRACE_PERIOD } from "./failing_topics.ts";
+import type { LaneLeases } from "./leases.ts";
 import { type Publication, PublicationSequence, type PublishFailure } from "./publications.ts";
 import type { StallDetector } from "./stall.ts";
 
@@ -31,6 +32,8 @@ export interface PagePublisherDependencies {
   readonly context: RelayContext;
   /** The outbox. */
   readonly store: Pick<RelaySource, "has">;
+  /** Reports the loss of a lease, which aborts the running publications. */
+  readonly leases: Pick<LaneLeases, "onLoss">;
   /** Records failed events, to detect that the relay is stalled. */
   readonly stall: StallDetector;
 }

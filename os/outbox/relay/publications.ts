@@ -24,8 +24,9 @@ import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { type Provenance, WrongBrokerError } from "../../../runtime/events/events.ts";
 import { isWithdrawal, withdrawTimer } from "../internal/broker_timers.ts";
 import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
+import type { LaneLeases } from "./leases.ts";
 import { splitRecordFormat } from "../internal/record_format.ts";
-import { INTERCEPTED_HEADER, type WaitingEvent } from "../waiting_event.ts";
+import { INTERCEPTED_HEADER, WRITE_ID_HEADER } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
 export const PUBLISH_TIMEOUT = 5_000;
@@ -66,6 +67,7 @@ interface SequenceDependencies {
   readonly codecs: Codecs;
   readonly context: Pick<ResourceContext, "process" | "system">;
   readonly store: Pick<RelaySource, "has">;
+  readonly leases: Pick<LaneLeases, "onLoss">;
 }
 
 /**
@@ -76,14 +78,17 @@ export class PublicationSequence {
   readonly #codecs: Codecs;
   readonly #context: SequenceDependencies["context"];
   readonly #store: SequenceDependencies["store"];
-  readonly #runningPublications = new Set<AbortController>();
+  readonly #leases: SequenceDependencies["leases"];
+  readonly #runningPublications = new Map<AbortController, OutboxEntry>();
   /** The total size of the events that are being published, in bytes. */
   #runningBytes = 0;
   /** When a publication last began or ended, on the monotonic clock. */
   #lastProgressAt = 0;
   #timer: Timer | undefined;
+  #lossListener: Disposable | undefined;
 
-  constructor({ codecs, context, store }: SequenceDependencies) {
+  constructor({ codecs, context, store, leases }: SequenceDependencies) {
+    this.#leases = leases;
     this.#store = store;
     this.#codecs = codecs;
     this.#context = context;
@@ -103,20 +108,21 @@ export class PublicationSequence {
       };
       const pendingFailure = isWithdrawal(entry.event!)
         ? this.#withdraw(entry)
-        : this.#publishEvent(entry.event!, alone ? undefined : sequenceOptions);
+        : this.#publishEvent(entry, alone ? undefined : sequenceOptions);
       void pendingFailure.then(() => resolve({ failure: pendingFailure, isQueued: false }));
     });
   }
 
   #withdraw(entry: OutboxEntry): Promise<PublishFailure | undefined> {
     const options = { broker: processOf(this.#context).broker!, isStored: () => this.#store.has(entry) };
-    return this.#attempt(0, (signal) => untilAborted(withdrawTimer(entry.event!, options), signal));
+    return this.#attempt(entry, (signal) => untilAborted(withdrawTimer(entry.event!, options), signal));
   }
 
   async #publishEvent(
-    event: WaitingEvent,
+    entry: OutboxEntry,
     sequenceOptions: InSequence | undefined,
   ): Promise<PublishFailure | undefined> {
+    const event = entry.event!;
     const { id, topic, key, body } = event;
     let formatAndHeader: ReturnType<typeof splitRecordFormat>;
     let eventValue: unknown;
@@ -138,23 +144,25 @@ export class PublicationSequence {
       isIntercepted: header[INTERCEPTED_HEADER] !== undefined,
       occurrence: header[OCCURRENCE_HEADER],
       inSequence: sequenceOptions,
+      deduplicationId: deduplicationIdOf(entry),
     };
     // The outbox does not know the type of a protobuf message, so it decodes the message as bytes. Publish these bytes
     // unchanged.
     const contentType = header["Content-Type"] === PROTOBUF ? PROTOBUF : undefined;
-    return await this.#attempt(body.length, (signal) => {
+    return await this.#attempt(entry, (signal) => {
       const options = { id, metadata, ...form, signal, contentType, key };
       return publisher!.send(publisher!.prepare(topic, eventValue, options), provenance);
     });
   }
 
-  /** Sends `bytes` to the broker with `send`, within the timeout, and returns the failure if there is one. */
+  /** Sends an entry to the broker with `send`, within the timeout, and returns the failure if there is one. */
   async #attempt(
-    bytes: number,
+    entry: OutboxEntry,
     send: (signal: AbortSignal) => Promise<unknown>,
   ): Promise<PublishFailure | undefined> {
     const timeout = new AbortController();
-    this.#runningPublications.add(timeout);
+    const bytes = entry.event!.body.length;
+    this.#runningPublications.set(timeout, entry);
     this.#recordProgress(bytes);
     try {
       await send(timeout.signal);
@@ -173,8 +181,12 @@ export class PublicationSequence {
     this.#lastProgressAt = this.#context.system.clock.now();
     if (this.#runningPublications.size === 0) {
       this.#timer?.cancel();
-      this.#timer = undefined;
-    } else if (this.#timer === undefined) this.#checkTimeout();
+      this.#lossListener?.[Symbol.dispose]();
+      this.#timer = this.#lossListener = undefined;
+      return;
+    }
+    this.#lossListener ??= this.#leases.onLoss((lane) => this.#abortLane(lane));
+    if (this.#timer === undefined) this.#checkTimeout();
   }
 
   /**
@@ -189,8 +201,28 @@ export class PublicationSequence {
     const timeoutError = new MuonError("deadline_exceeded", "The broker does not respond", {
       id: "muon.outbox",
     });
-    for (const timeout of this.#runningPublications) timeout.abort(timeoutError);
+    for (const timeout of this.#runningPublications.keys()) timeout.abort(timeoutError);
   }
+
+  /** Aborts the publications of a lane, because its next relay may publish newer events before they arrive. */
+  #abortLane(lostLane: string): void {
+    const error = new MuonError("aborted", "The relay has lost its lease before the broker responded", {
+      id: "muon.outbox",
+    });
+    for (const [publication, { lane }] of this.#runningPublications) {
+      if (lane === lostLane) publication.abort(error);
+    }
+  }
+}
+
+/**
+ * Returns what all relays call an entry, and no other entry. The write's id is needed because users' ids repeat, and a
+ * restore turns positions back. The position makes an event that enters a lane again a new one, and keeps the broker's
+ * index in order.
+ */
+function deduplicationIdOf({ order, event }: OutboxEntry): string | undefined {
+  const writeId = event!.header[WRITE_ID_HEADER];
+  return writeId && `${order}.${writeId}`;
 }
 
 function missingRouteError(topic: string): MuonError {

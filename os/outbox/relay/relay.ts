@@ -86,7 +86,7 @@ export class Relay implements AsyncDisposable {
     this.#context = context;
     this.#leases = new LaneLeases(store, clock);
     this.#stallDetector = new StallDetector(clock);
-    const dependencies = { codecs, context, store, stall: this.#stallDetector };
+    const dependencies = { codecs, context, store, leases: this.#leases, stall: this.#stallDetector };
     const routes = processOf(context).broker?.externalRoutes;
     this.#publisher = new PagePublisher(dependencies);
     this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
@@ -274,12 +274,14 @@ export class Relay implements AsyncDisposable {
     };
     const skippedTopics = this.#skippedTopics;
     const pages = await Promise.all(
-      lanes.map((lane) =>
-        this.#store.oldest(lane, skippedTopics, {
+      lanes.map(async (lane) => {
+        const entries = await this.#store.oldest(lane, skippedTopics, {
           ...pageOptions,
           findOverdue: brokerPublishers && ((waiting) => brokerPublishers.findOverdue(lane, waiting)),
-        })
-      ),
+        });
+        for (const entry of entries) entry.lane = lane;
+        return entries;
+      }),
     );
     return mergePages(pages.flat(), pageOptions.limit);
   }

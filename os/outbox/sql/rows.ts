@@ -27,7 +27,7 @@ import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import { plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import type { EntryRefusal, OutboxEntry, TargetService } from "../outbox_store.ts";
-import { parseWaitingEvent, type WaitingEvent } from "../waiting_event.ts";
+import { parseWaitingEvent, type WaitingEvent, WRITE_ID_HEADER } from "../waiting_event.ts";
 import { IS_SCHEDULED } from "./tables.ts";
 
 /** A row of a query result. */
@@ -170,7 +170,10 @@ export function refusalStatementOf(
   { position, event }: OutboxEntry,
   { reason, leftTo, wrongBroker }: EntryRefusal,
 ): Statement {
-  const updateSql = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
+  // Change the write's id, because a wrong broker has stored the event, and would drop the next attempt as a copy.
+  const newWriteId = `header = replace(header, '"${WRITE_ID_HEADER}":"', '"${WRITE_ID_HEADER}":"+')`;
+  const changes = wrongBroker === undefined ? "refused = $1" : `refused = $1, ${newWriteId}`;
+  const updateSql = `UPDATE muon_outbox SET ${changes} WHERE position = CAST($2 AS bigint)`;
   const mark = wrongBroker !== undefined
     ? `${MISDIRECTED_MARK}${wrongBroker} ${reason}`
     : leftTo === undefined

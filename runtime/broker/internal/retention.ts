@@ -102,3 +102,9 @@ function formatDuration(ms: number): string {
   if (ms >= 2 * 86_400_000) return `${Math.round(ms / 86_400_000)} days`;
   return ms >= 2 * 3_600_000 ? `${Math.round(ms / 3_600_000)} hours` : `${Math.round(ms / 1_000)} s`;
 }
+
+/**
+ * How long a broker remembers a `deduplicationId`, in ms. It outlasts the 15 minutes for which TCP may still deliver the
+ * request of a relay that has been replaced.
+ */
+export const DEDUPLICATION_WINDOW = 1_200_000;

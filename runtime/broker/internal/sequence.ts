@@ -68,11 +68,11 @@ export class PublishSequence {
     items: readonly PendingItem[],
     stored: readonly (number | undefined)[],
   ): Promise<void> {
-    for (const [at, { topic, message, signal, resolve, reject }] of items.entries()) {
+    for (const [at, { topic, message, signal, deduplicationId, resolve, reject }] of items.entries()) {
       try {
         if (this.#isBroken) throw earlierFailureError();
         if (stored[at] === undefined) signal?.throwIfAborted();
-        resolve(stored[at] ?? await this.#driver.publish(topic, message, { signal }));
+        resolve(stored[at] ?? await this.#driver.publish(topic, message, { signal, deduplicationId }));
       } catch (error) {
         this.#isBroken ||= !(error instanceof RefusedMessage);
         reject(error);

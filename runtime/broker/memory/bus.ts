@@ -5,8 +5,9 @@
  */
 
 import type { Message, QueueState } from "../broker.ts";
-import type { InboxRoute } from "../driver.ts";
+import type { InboxRoute, TopicMessage } from "../driver.ts";
 import type { Handed, History, Inbox } from "../inbox.ts";
+import { DEDUPLICATION_WINDOW } from "../internal/retention.ts";
 import { MemorySchedule } from "./schedule.ts";
 import type { StoredEvents } from "./stored_events.ts";
 
@@ -39,6 +40,8 @@ export class MemoryBus {
   /** @internal The stored events, from the moment when the broker of a test uses the bus. */
   stored: StoredEvents | undefined;
   readonly #topics = new Map<string, Map<string, Group>>();
+  /** The number of receivers of each recent `deduplicationId`. The two maps take turns, so that no timer is needed. */
+  #relayed = { current: new Map<string, number>(), previous: new Map<string, number>(), since: -Infinity };
   #subscriptions = 0;
 
   /** The queues whose members have inboxes. One exists while it has members. */
@@ -111,6 +114,21 @@ export class MemoryBus {
     if (full.length > 0 && accepted === 0) throw full[0]!.full();
     for (const inbox of full) inbox.missed();
     stored?.append(message);
+    return accepted;
+  }
+
+  /** @internal Like {@link MemoryBus.publish}, but for a copy it only returns the result of the first message. */
+  publishOnce(
+    { topic, message, deduplicationId }: TopicMessage & { readonly deduplicationId: string },
+    now: number,
+  ): number {
+    if (now - this.#relayed.since > DEDUPLICATION_WINDOW) {
+      this.#relayed = { current: new Map(), previous: this.#relayed.current, since: now };
+    }
+    const { current, previous } = this.#relayed;
+    const accepted = current.get(deduplicationId) ?? previous.get(deduplicationId) ??
+      this.publish(topic, message);
+    current.set(deduplicationId, accepted);
     return accepted;
   }
 }

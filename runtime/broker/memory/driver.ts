@@ -69,9 +69,11 @@ export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDrive
     can: BROKER_ABILITIES.memory!,
     ...events && storingMembersOf(events),
     deadLetters,
-    async publish(topic, message) {
+    async publish(topic, message, { deduplicationId }) {
       await admit(topic, message);
-      return bus.publish(topic, message);
+      return deduplicationId === undefined
+        ? bus.publish(topic, message)
+        : bus.publishOnce({ topic, message, deduplicationId }, clock.wall());
     },
     schedule: {
       async add(topic, message, { at }) {

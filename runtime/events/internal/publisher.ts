@@ -141,6 +141,8 @@ export interface Provenance {
   readonly occurrence?: string | undefined;
   /** The events that an outbox publishes together, among which it keeps its order. @default {it goes alone} */
   readonly inSequence?: InSequence | undefined;
+  /** Lets the broker drop the copies that other relays of the outbox send. @default {each copy is stored} */
+  readonly deduplicationId?: string | undefined;
 }
 
 /** What stays the same while an event is sent, however often an interceptor passes it on. */
@@ -381,9 +383,9 @@ export class Publisher {
       message,
       at !== undefined
         ? { signal, at, delay: options.delay }
-        : provenance.inSequence === undefined
-        ? { signal }
-        : { signal, inSequence: provenance.inSequence },
+        : provenance.isRelayed
+        ? { signal, inSequence: provenance.inSequence, deduplicationId: provenance.deduplicationId }
+        : { signal },
     );
     if (at === undefined && !isExternal && this.#options.findElsewhere) {
       await this.#checkElsewhere(name, provenance, receipt);

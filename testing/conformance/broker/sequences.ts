@@ -5,11 +5,19 @@
  */
 
 import assert from "node:assert/strict";
-import { type Delivery, type Message, type Receipt, RefusedMessage } from "../../../runtime/broker/broker.ts";
+import {
+  type Broker,
+  type Delivery,
+  type Message,
+  type Receipt,
+  RefusedMessage,
+} from "../../../runtime/broker/broker.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { type BrokerHarness, messageIdsOf, messageOf, type Run, TOPIC, until } from "./harness.ts";
 
 const OTHER_TOPIC = "user.deleted";
+/** The brokers that store only one message for each `deduplicationId`. */
+const DEDUPLICATING_BROKERS: readonly string[] = ["sqlite", "postgres", "redis", "memory", "jetstream"];
 
 /** Publishes messages as an outbox does: each message as soon as the broker has queued the previous message. */
 export async function publishInSequence(
@@ -60,6 +68,34 @@ export function testSequences(run: Run): void {
       topics.map((topic) => sentEvents.filter(([name]) => name === topic).map(([, { id }]) => id)),
     );
   });
+
+  for (const isBatched of [false, true]) {
+    run(
+      `a copy of a relayed message is dropped, and nothing else: ${isBatched ? "in a batch" : "alone"}`,
+      async (harness) => {
+        const { here, other } = harness;
+        if (!DEDUPLICATING_BROKERS.includes(here.name)) notApplicable("the broker stores copies");
+        const received = await collectInOrder(harness, TOPIC);
+        const publishAll = async (broker: Broker, ids: readonly string[]): Promise<void> => {
+          const inSequence = isBatched ? { sequence: {}, queued: (): void => {} } : undefined;
+          const receipts: Promise<Receipt>[] = [];
+          for (const id of ids) {
+            // Give all messages the same id, because the ids of users repeat.
+            const message = { ...messageOf("same"), header: { Word: id } };
+            const deduplicationId = id === "direct" ? undefined : id;
+            receipts.push(broker.publish(TOPIC, message, { inSequence, deduplicationId }));
+            if (!isBatched || broker.name === "jetstream") await receipts.at(-1);
+          }
+          for (const { accepted } of await Promise.all(receipts)) assert.equal(accepted, 1);
+        };
+        await publishAll(here, ["1", "2", "2", "direct"]);
+        await publishAll(other, ["1", "3", "2", "direct", "last"]);
+        const words = (): unknown[] => received.map(({ message }) => message.header.Word);
+        await until(harness, () => words().includes("last"));
+        assert.deepEqual(words(), ["1", "2", "direct", "3", "direct", "last"]);
+      },
+    );
+  }
 
   run("a message that is refused does not keep the rest of its sequence from arriving", async (harness) => {
     const { tooLarge } = harness;

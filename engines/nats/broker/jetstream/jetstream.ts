@@ -302,11 +302,12 @@ function createJetStreamDriver(
     letters: deadLetters,
     ...!isExternal && { schedule: jetStreamSchedule({ nats, api, jetstream, streams, clock, publish }) },
 
-    async publish(topic, message, { signal }) {
+    async publish(topic, message, { signal, deduplicationId }) {
       const outgoingMessage = writeMessage(topic, message, { nats, isExternal });
       await publish(topic, {
         ...outgoingMessage,
-        id: outgoingMessage.headers?.get("Nats-Msg-Id") || `${messageIdPrefix}.${++publishedCount}`,
+        id: outgoingMessage.headers?.get("Nats-Msg-Id") || deduplicationId ||
+          `${messageIdPrefix}.${++publishedCount}`,
         signal,
       });
       return 1;
