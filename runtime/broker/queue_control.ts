@@ -4,6 +4,15 @@
  * @module
  */
 
+import { UNBLOCKED_OFFSET } from "./internal/retry_share.ts";
+
+/**
+ * The due time of a message that an operator runs now, in a broker that stores due times, in ms since the epoch. It is
+ * before all others, and a paused queue delivers only the messages that have it. The delivery replaces the due time, so a
+ * retry waits for the end of the pause.
+ */
+export const RUN_NOW_DUE: number = -UNBLOCKED_OFFSET;
+
 /**
  * Why an event is still in its queue. `due`: it waits for a free handler. `running`: a handler has it. `delayed`: it waits
  * for the time of its next delivery. `blocked`: it waits for an earlier event with its key.
@@ -28,7 +37,8 @@ export interface WaitingMessage {
 
 /**
  * The result of a change of one waiting message. All values but `done` say why nothing has changed: the queue no longer
- * has the message, a handler has it, an earlier message with its key comes first, or the queue is paused.
+ * has the message, a handler has it, an earlier message with its key comes first, or the queue is paused and
+ * this broker can make no exception.
  */
 export type ChangeResult = "done" | "missing" | "running" | "blocked" | "paused";
 
@@ -62,7 +72,9 @@ export interface QueueControl {
   purge?(through: string | undefined): Promise<number>;
   /**
    * Makes the message at a position of `list` due, ahead of the queue's backlog (`run`), or removes it from the queue
-   * (`delete`). A blocked message and a message of a paused queue can only be removed. @default {no message can be changed}
+   * (`delete`). `run` also delivers a message of a paused queue, once. A blocked message can only be removed.
+   *
+   * @default {no message can be changed}
    */
   change?(position: string, action: "run" | "delete"): Promise<ChangeResult>;
 }

@@ -113,12 +113,12 @@ export class QueueOperator implements Queue {
   }
 
   /**
-   * Runs one waiting event now, ahead of the queue's backlog, or deletes it from this queue.
+   * Runs one waiting event now, ahead of the queue's backlog and in spite of a pause, or deletes it from this queue.
    *
    * @param event Without a position, the whole queue is searched. `id` may then also be `ID@POSITION`, which tells
    *   events with the same id apart.
    * @throws {MuonError} `not_found`, if no such event waits. `failed_precondition`, if several do, if a handler has the
-   *   event, or if it cannot run before an earlier event with its key or the end of a pause.
+   *   event, or if it cannot run before an earlier event with its key.
    */
   async changeEvent(
     action: "run" | "delete",

@@ -215,7 +215,7 @@ test(
 );
 
 test(
-  "one waiting event is run and another is deleted, by keyboard",
+  "one waiting event is deleted, and another runs during a pause, by keyboard",
   { skip: without("chromium") },
   async () => {
     const options = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "single.db") };
@@ -244,6 +244,7 @@ test(
     await shows(/Deleted the event twin/, ".waiting");
     await until(() => handled.length === 1);
 
+    await mailer.queue("order.placed", "mail").pause();
     await press("Tab", "Tab", "Enter");
     await shows(/The event twin is next/, ".waiting");
     await until(() => handled.length === 2);

@@ -9,6 +9,7 @@
  */
 
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
+import { RUN_NOW_DUE } from "../../../runtime/broker/queue_control.ts";
 import { BATCH_ROWS, epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 /**
@@ -18,6 +19,9 @@ import { BATCH_ROWS, epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANN
 export const CONSUMER_TTL = 15_000;
 /** Lets the transaction commit without waiting for the disk. */
 export const ASYNC_COMMIT_SQL = "PERFORM set_config('synchronous_commit', 'off', true)";
+
+/** {@link RUN_NOW_DUE} as a timestamp. */
+export const RUN_NOW_DUE_SQL: string = `to_timestamp(${RUN_NOW_DUE / 1_000})`;
 
 /** Returns SQL for the position of a topic's last event. */
 export function lastPositionSql(topic: string): string {
@@ -184,12 +188,9 @@ BEGIN
   IF NOT FOUND THEN RETURN 'missing'; END IF;
   IF one.owner > 0 AND one.due > clock_timestamp() THEN RETURN 'running'; END IF;
   IF action = 'delete' THEN PERFORM muon_broker_remove(q, ARRAY[wanted]);
-  ELSIF own.paused THEN RETURN 'paused';
   ELSIF one.due IS NULL THEN RETURN 'blocked';
   ELSE
-    UPDATE muon_broker_work SET due = to_timestamp(${
-    -UNBLOCKED_OFFSET / 1_000
-  }), tried = 0 WHERE queue = q AND position = wanted;
+    UPDATE muon_broker_work SET due = ${RUN_NOW_DUE_SQL}, tried = 0 WHERE queue = q AND position = wanted;
   END IF;
   PERFORM pg_notify('${NOTIFY_CHANNEL}', own.topic);
   RETURN 'done';

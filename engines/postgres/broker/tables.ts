@@ -55,7 +55,7 @@ export function functionSettingsSql(schema: string): string {
  * - event: the published events. They are added under the lock of their topic, so the positions of a topic commit in order.
  * - topic: each topic's retention in ms, and the last event that retention has deleted.
  * - queue: the queues. `next` is the last event that the queue has started processing. A queue without a name belongs to
- *   a single subscription. While a queue is `paused`, `muon_broker_take` returns none of its events.
+ *   a single subscription. While a queue is `paused`, `muon_broker_take` returns only the events that an operator runs now.
  *   `service` owns the queue.
  * - member: the subscriptions. A row expires when its process stops renewing it.
  * - work: the events that a queue has started processing, but has not handled yet.

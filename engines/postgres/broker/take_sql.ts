@@ -3,12 +3,12 @@
  *
  * The function takes events in the order that `RetryShare` describes, with no more than `most_retries` retries. It
  * returns the reserved events. If there are none, it returns one row that says in how many ms an event is due. It
- * returns no row if the queue no longer exists.
+ * returns no row if the queue no longer exists. From a paused queue, it takes only the events that an operator runs now.
  *
  * @module
  */
 
-import { ASYNC_COMMIT_SQL } from "./queue_sql.ts";
+import { ASYNC_COMMIT_SQL, RUN_NOW_DUE_SQL } from "./queue_sql.ts";
 import { BATCH_ROWS, functionSettingsSql, IS_POSTPONED_SQL, msFromNowSql } from "./tables.ts";
 
 /** The number of events that a consumer may always take at once, however many consumers share the queue. */
@@ -38,7 +38,7 @@ function fitsInlineSql(position: string): string {
 const DUE_CONDITIONS = {
   any: "due BETWEEN 'epoch' AND now",
   postponed: `${IS_POSTPONED_SQL} AND due <= now`,
-  unblocked: "due < 'epoch'",
+  unblocked: "due <= last_unblocked",
 } as const;
 
 /**
@@ -74,13 +74,14 @@ RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interru
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
   taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0; postponed timestamptz;
+  last_unblocked timestamptz := timestamptz 'epoch' - interval '1 microsecond';
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;
-  IF own.paused THEN RETURN NEXT; RETURN; END IF;
   SELECT min(due), CASE WHEN min(due) <= now OR most_retries = 0 THEN
       (SELECT min(due) FROM muon_broker_work WHERE queue = q AND ${IS_POSTPONED_SQL}) END
     INTO soonest, postponed FROM muon_broker_work WHERE queue = q AND due IS NOT NULL;
+  IF own.paused AND (soonest <= ${RUN_NOW_DUE_SQL}) IS NOT TRUE THEN RETURN NEXT; RETURN; END IF;
   IF most_retries = 0 AND soonest >= 'epoch' THEN soonest := postponed; END IF;
   IF (soonest <= now) IS NOT TRUE AND
     NOT EXISTS (SELECT FROM muon_broker_event WHERE topic = own.topic AND position > own.next AND position <= last) THEN
@@ -92,7 +93,7 @@ BEGIN
   ${ASYNC_COMMIT_SQL};
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN; END IF;
-  IF own.paused THEN RETURN NEXT; RETURN; END IF;
+  IF own.paused THEN last := 0; most_retries := 0; postponed := NULL; last_unblocked := ${RUN_NOW_DUE_SQL}; END IF;
   now := clock_timestamp();
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
   most := least(most, ${BATCH_ROWS}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));

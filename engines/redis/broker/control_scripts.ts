@@ -6,6 +6,7 @@
  */
 
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
+import { RUN_NOW_DUE } from "../../../runtime/broker/queue_control.ts";
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { FINISH_COMMANDS, LUA_PRELUDE, QUEUE_KEY_COUNT, SIZE_OF_LUA } from "./queue_scripts.ts";
@@ -166,12 +167,10 @@ if holder ~= 'waiting' then
 end
 if ARGV[3] == 'delete' then
   remove(wanted)
-elseif call('HGET', NOTES, 'paused') then
-  return 'paused'
 elseif not call('ZSCORE', DUE, wanted) then
   return 'blocked'
 else
-  call('ZADD', DUE, -${UNBLOCKED_OFFSET}, wanted)
+  call('ZADD', DUE, ${RUN_NOW_DUE}, wanted)
   call('ZREM', POSTPONED, wanted)
 end
 call('PUBLISH', EVENTS, '')

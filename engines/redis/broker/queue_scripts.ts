@@ -6,6 +6,7 @@
 
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
+import { RUN_NOW_DUE } from "../../../runtime/broker/queue_control.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { type CheckableCommand, requirePermissions } from "./rights.ts";
 
@@ -175,7 +176,7 @@ return at`,
   },
 
   /**
-   * Reserves events for a consumer.
+   * Reserves events for a consumer. From a paused queue, it takes only the events that an operator runs now.
    *
    * KEYS: the queue's keys, queues or alone, dead, postponed.
    *
@@ -208,7 +209,6 @@ end
 local others = call('ZCARD', MEMBERS) - 1
 count, retries = tonumber(count), tonumber(retries)
 if others > 0 then count = math.min(count, tonumber(share)) end
-if paused then count = 0 end
 
 local taken = { others, -1, call('XLEN', KEYS[9]), 0, 0 }
 local function take(id, attempt, fields)
@@ -244,17 +244,19 @@ local function takeDue(set, from, to, most)
 end
 -- The order is the one that RetryShare describes.
 local hasMoreDue = false
-local hasDue = not paused and call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
+local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', paused and ${RUN_NOW_DUE} or at, 'LIMIT', 0, 1)[1]
 if hasDue then
   ${requirePermissions(...TAKE_DUE_COMMANDS)}
-  local turn = math.floor((count + 1 - prefersNew) / 2)
-  taken[5] = takeDue(DUE, 0, at, math.min(retries, turn))
-  hasMoreDue, retries = taken[5] == math.min(retries, turn), retries - taken[5]
-  if hasMoreDue then taken[5] = taken[5] + takeDue(POSTPONED, 0, at, turn - taken[5]) end
-  takeDue(DUE, '-inf', -1, count)
+  if not paused then
+    local turn = math.floor((count + 1 - prefersNew) / 2)
+    taken[5] = takeDue(DUE, 0, at, math.min(retries, turn))
+    hasMoreDue, retries = taken[5] == math.min(retries, turn), retries - taken[5]
+    if hasMoreDue then taken[5] = taken[5] + takeDue(POSTPONED, 0, at, turn - taken[5]) end
+  end
+  takeDue(DUE, '-inf', paused and ${RUN_NOW_DUE} or -1, count)
 end
 local scanned, largest = 0, 1
-while count > 0 and scanned < 1024 and room > 0 do
+while not paused and count > 0 and scanned < 1024 and room > 0 do
   -- XREADGROUP cannot stop at a number of bytes, so the first events show how many more fit.
   local fitting = scanned == 0 and 2 or math.ceil(room / largest)
   local read = call('XREADGROUP', 'GROUP', group, member, 'COUNT', math.min(count, fitting), 'STREAMS', EVENTS, '>')

@@ -15,6 +15,7 @@ import {
   parsePurgeMark,
   type PurgeMark,
   type QueueControl,
+  RUN_NOW_DUE,
   type WaitingMessage,
   waitingStateOf,
 } from "../../../runtime/broker/queue_control.ts";
@@ -114,14 +115,13 @@ export async function controlSqliteQueue(
   }
 
   function changeStarted(position: number, action: "run" | "delete"): ChangeResult {
-    const row = sql(`SELECT position, due, owner>0 AND due>? AS running, paused FROM work
+    const row = sql(`SELECT position, due, owner>0 AND due>? AS running FROM work
       JOIN queue ON queue.id=work.queue WHERE work.queue=? AND position=?`).get(clock.wall(), id, position);
     if (row === undefined) return "missing";
     if (row.running === 1) return "running";
     if (action === "delete") removeEvent(row);
-    else if (row.paused === 1) return "paused";
     else if (row.due === null) return "blocked";
-    else sql("UPDATE work SET due=? WHERE queue=? AND position=?").run(-UNBLOCKED_OFFSET, id, position);
+    else sql("UPDATE work SET due=? WHERE queue=? AND position=?").run(RUN_NOW_DUE, id, position);
     return "done";
   }
 

@@ -8,6 +8,7 @@
 import type { SqlValue } from "../../../runtime/base/system/database.ts";
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
 import type { TopicMessage } from "../../../runtime/broker/driver.ts";
+import { RUN_NOW_DUE } from "../../../runtime/broker/queue_control.ts";
 import { countToReachBytes } from "../../../runtime/broker/rules.ts";
 import {
   deletedQueueRowOf,
@@ -212,7 +213,11 @@ export class EventStore {
     const firstDueAt = Number(row?.due ?? Infinity);
     const isPaused = row?.paused === 1;
     const firstPostponedAt = Number(row?.postponed ?? Infinity);
-    const dueAt = isPaused ? Infinity : mayRetry || firstDueAt < 0 ? firstDueAt : firstPostponedAt;
+    const dueAt = isPaused && firstDueAt > RUN_NOW_DUE
+      ? Infinity
+      : mayRetry || firstDueAt < 0
+      ? firstDueAt
+      : firstPostponedAt;
     const isReady = dueAt <= now || !isPaused && row?.more === 1;
     return {
       ready: isReady,
@@ -223,12 +228,16 @@ export class EventStore {
     };
   }
 
-  /** Reserves events in the order that {@link RetryShare} describes. */
+  /** Reserves events in the order that {@link RetryShare} describes, or during a pause those that an operator runs now. */
   take(consumer: SqliteConsumerRef, options: TakeOptions): TakeResult {
     const { count, now, share, hasPostponed } = options;
     const sql = this.#statements;
     const queueRow = sql.byId.get(consumer.queue);
-    if (queueRow === undefined || queueRow.paused === 1) return { claims: [], hasMore: false };
+    if (queueRow === undefined) return { claims: [], hasMore: false };
+    if (queueRow.paused === 1) {
+      const rows = sql.due.all(consumer.queue, RUN_NOW_DUE, RUN_NOW_DUE, count);
+      return { claims: this.#claim(consumer, rows, options), hasMore: false };
+    }
     const claims: Claim[] = [];
     /** Reserves up to `most` more events, and returns their number. */
     const takeDue = (kind: "any" | "postponed" | "unblocked", most: number): number => {

@@ -30,7 +30,7 @@ export interface MemoryQueueEntry extends StoredMessage {
   isRunning?: boolean;
   /** For a dead letter that is delivered again, `redriveCount` of the queue at that time. Otherwise 0. */
   readonly redrive: number;
-  /** `order` of the entry's valid offer. Its earlier offers are skipped. */
+  /** `order` of the entry's valid offer. Its earlier offers are skipped. It is negative if an operator runs the entry. */
   offerOrder?: number;
 }
 
@@ -105,9 +105,8 @@ export class StoredMemoryQueue {
     this.#offer(entry, { delay: 0, due: time });
   }
 
-  /** Reserves up to `count` entries that are due. */
+  /** Reserves up to `count` entries that are due. During a pause, those are only the entries that an operator runs. */
   take(count: number, share: RetryShare): MemoryQueueEntry[] {
-    if (this.#isPaused) return [];
     const now = this.#clock.now();
     for (
       let offer = this.#delayedOffers.first;
@@ -118,7 +117,7 @@ export class StoredMemoryQueue {
       (offer.isRetry ? this.#dueRetries : this.#dueNew).add({ ...offer, at: 0 });
     }
     const takenEntries: MemoryQueueEntry[] = [];
-    for (let retryCapacity = share.capacity; takenEntries.length < count;) {
+    for (let retryCapacity = this.#isPaused ? 0 : share.capacity; takenEntries.length < count;) {
       const [newOffer, retryOffer] = [
         this.#dueNew.first,
         retryCapacity > 0 ? this.#dueRetries.first : undefined,
@@ -126,7 +125,7 @@ export class StoredMemoryQueue {
       const isRetryNext = newOffer === undefined ||
         retryOffer !== undefined && retryOffer.order < newOffer.order && !share.prefersNew;
       const offer = isRetryNext ? retryOffer : newOffer;
-      if (offer === undefined) break;
+      if (offer === undefined || this.#isPaused && offer.order >= 0) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
       // Skip the offer of an entry that an operator has removed or offered again.
       if (!this.#entries.has(offer.entry) || offer.order !== offer.entry.offerOrder) continue;
@@ -198,7 +197,6 @@ export class StoredMemoryQueue {
       this.remove(entry);
       return "done";
     }
-    if (this.#isPaused) return "paused";
     if (entry.due === undefined) return "blocked";
     entry.due = entry.time;
     entry.offerOrder = -++this.#offerCount;

@@ -102,9 +102,6 @@ export function testWaitingEvents(run: Run): void {
     await assert.rejects(runNow("running"), { status: "failed_precondition", message: /a handler has it/ });
     await assert.rejects(runNow("behind-retry"), /earlier event with its key/);
     await assert.rejects(runNow("unknown"), { status: "not_found" });
-    await queue.pause();
-    await assert.rejects(runNow("retry"), /is paused/);
-    await queue.resume();
     await runNow("new-2");
     await assert.rejects(runNow("behind-new"), /earlier event with its key/);
     finish();
@@ -117,6 +114,59 @@ export function testWaitingEvents(run: Run): void {
     assert.deepEqual([deliveries[6]!.message.id, deliveries[6]!.attempt], ["retry", 2]);
     await untilStates(harness, queue, (states) => states.join() === "delayed,blocked");
   });
+
+  run("one event of a paused queue runs now, once, and the others keep waiting", async (harness) => {
+    const { here } = harness;
+    const queue = operatorOf(here, "list", "pause");
+    const { deliveries, finish } = await fillQueue(harness);
+    await here.publish(TOPIC, { ...messageOf("behind-new"), key: "c" });
+    await here.publish(TOPIC, messageOf("unread"));
+    await queue.pause();
+    finish();
+    const runNow = (id: string): Promise<void> => queue.changeEvent("run", { id });
+    await assert.rejects(runNow("behind-retry"), /earlier event with its key/);
+
+    // The events before this one stay, and so does the next event with its key.
+    await runNow("new-3");
+    await untilStates(harness, queue, (states) => states.length === 6 && !states.includes("running"));
+    await runNow("retry");
+    await until(harness, () => deliveries.length >= 4);
+    await untilStates(harness, queue, (states) => states[0] === "delayed");
+    await harness.advance(300);
+    assert.deepEqual(
+      deliveries.slice(2).map(({ message, attempt }) => `${message.id}:${attempt}`),
+      ["new-3:1", "retry:2"],
+    );
+
+    await queue.resume();
+    await untilStates(harness, queue, (states) => states.join() === "delayed,blocked");
+    assert.deepEqual(sorted(messageIdsOf(deliveries.slice(4))), ["behind-new", "new-1", "new-2", "unread"]);
+  });
+
+  run(
+    "a paused queue gives a later subscriber only the events to run now, and holds their retries",
+    async (harness) => {
+      const { here, there } = harness;
+      const queue = operatorOf(here, "list", "pause");
+      const options = { queue: QUEUE, ...optionsOf(here) };
+      await (await there.subscribe(TOPIC, () => {}, options)).drain();
+      await queue.pause();
+      for (const id of ["1", "failing", "3", "postponed", "5"]) await here.publish(TOPIC, messageOf(id));
+      for (const id of ["failing", "postponed"]) await queue.changeEvent("run", { id });
+      const ids: string[] = [];
+      await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
+        ids.push(id);
+        return id === "failing" ? { retry: 1 } : { retry: 1, counted: false };
+      }, options);
+      await until(harness, () => ids.length >= 2);
+      await untilStates(harness, queue, (states) => states.join() === "due,due,due,due,due");
+      // The retries are due now, and must not come along with another event.
+      await queue.changeEvent("run", { id: "3" });
+      await until(harness, () => ids.length >= 3);
+      await harness.advance(300);
+      assert.deepEqual(sorted(ids), ["3", "failing", "postponed"]);
+    },
+  );
 
   run("one event is deleted from one queue, and the others keep the order of their keys", async (harness) => {
     const { here, there } = harness;
