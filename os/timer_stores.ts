@@ -21,7 +21,7 @@ export const timerStores: Resource<() => Promise<void>> & BuiltInResource = {
       [kvStores, dbStores].filter((all) => !hasNoDefaultStore || all.urlOf("") !== kvStores.urlOf("")),
     );
     // A file that is missing counts as a store without timers.
-    if (unopened.size > 0) context.use(outboxes).addTimers(() => Promise.resolve(false));
+    if (unopened.size > 0) context.use(outboxes).addTimers(() => Promise.resolve([]));
     return async () => {
       for (const all of unopened) {
         if (await isMissingFile(all.urlOf(""), context)) continue;

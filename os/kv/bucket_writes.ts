@@ -52,7 +52,8 @@ export interface BucketWrite {
 /** Commits one write, and returns its revision. */
 export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Promise<number> {
   const { bucket: { name, store }, step, fences, publish } = write;
-  return store.use(
+  let afterCommit: Promise<void> | undefined;
+  const pendingRevision = store.use(
     async (kv, options) => {
       checkStoreSupportsWrite(kv, write);
       const pendingHiding = store.openLoops.hideCreated(kv, [step], options);
@@ -62,7 +63,7 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
       if (publish !== undefined) steps.push(store.publication(publish, call as Parent | undefined));
       const revision = await kv.commit(steps, options);
       if (revision !== undefined) {
-        if (publish !== undefined) store.committed(steps.at(-1)!, revision);
+        if (publish !== undefined) afterCommit = store.committed(steps.at(-1)!, revision, call);
         return revision;
       }
       await checkLocksAreHeld(kv, write, options);
@@ -71,6 +72,8 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
     call,
     `${step.value === null ? "delete" : "set"} ${name}`,
   );
+  if (publish === undefined) return pendingRevision;
+  return pendingRevision.then((revision) => afterCommit?.then(() => revision) ?? revision);
 }
 
 /**

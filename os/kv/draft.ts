@@ -135,9 +135,10 @@ export class Draft {
   }
 
   /** Commits all writes. Returns `false` if an entry has changed since it was read. */
-  commit(): Promise<boolean> {
-    if (this.#writes.length === 0) return this.isConsistent();
-    return this.#withStore(async (kv, options) => {
+  async commit(): Promise<boolean> {
+    if (this.#writes.length === 0) return await this.isConsistent();
+    let afterCommit: readonly Promise<void>[] = [];
+    const isCommitted = await this.#withStore(async (kv, options) => {
       const { store } = this;
       const writesByFence = new Map<string, BucketWrite>();
       const eventSteps: KvStep[] = [];
@@ -163,12 +164,14 @@ export class Draft {
       this.isSent = true;
       const revision = await kv.commit(steps, options);
       if (revision !== undefined) {
-        for (const event of events) store.committed(event, revision);
+        afterCommit = events.flatMap((event) => store.committed(event, revision, this.call) ?? []);
         return true;
       }
       for (const write of writesByFence.values()) await checkLocksAreHeld(kv, write, options);
       return false;
     });
+    for (const pending of afterCommit) await pending;
+    return isCommitted;
   }
 
   /**

@@ -192,9 +192,12 @@ export class Store {
     return this.#outbox.step(event, parent);
   }
 
-  /** Publishes the event of a step from {@link Store.publication}, after that step was committed at `revision`. */
-  committed(publication: KvStep, revision: number): void {
-    this.#outbox.committed(publication, revision);
+  /**
+   * Publishes the event of a step from {@link Store.publication}, after that step was committed at `revision`. Await the
+   * result outside of {@link Store.use}, whose timeout would fail a write that has succeeded.
+   */
+  committed(publication: KvStep, revision: number, call?: StoreCall): Promise<void> | undefined {
+    return this.#outbox.committed(publication, revision, call?.remaining());
   }
 
   /**
@@ -210,7 +213,7 @@ export class Store {
         const batch = steps.splice(0, kv.can.steps);
         const revision = await kv.commit(batch, options);
         if (revision === undefined) return false;
-        if (batch.includes(publication)) this.committed(publication, revision);
+        if (batch.includes(publication)) void this.committed(publication, revision);
       }
       return true;
     });
@@ -222,11 +225,17 @@ export class Store {
     return this.#context.caller.cancelEvent(topic, id);
   }
 
-  /** Lets `ctx.cancelEvent` delete the timers of this store. A bucket or table calls this, because its writes may set timers. */
+  /** Lets `ctx.cancelEvent` and `ctx.publish` find the timers of this store. A bucket or table calls this, because its writes may set timers. */
   offerTimers(): void {
-    this.#timersRegistration ??= this.#context.use(outboxes).addTimers((topic, id) =>
-      this.use(async (kv) => kv.can.steps > 1 ? await this.#outbox.cancel({ topic, id }) : undefined)
-    );
+    this.#timersRegistration ??= this.#context.use(outboxes).addTimers(async (topic, id) => {
+      const entries = await this.use(async (kv) =>
+        kv.can.steps > 1 ? await this.#outbox.findTimer({ topic, id }) : undefined
+      );
+      return entries?.map((entry) => ({
+        delete: () => this.use(entry.delete),
+        replace: (timer) => this.use(() => entry.replace(timer)),
+      }));
+    });
   }
 
   async #openKv(): Promise<Kv> {

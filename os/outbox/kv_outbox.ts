@@ -17,7 +17,8 @@ import {
   type BrokerIdStore,
   type OwnBroker,
 } from "./internal/broker_aliases.ts";
-import { KvTimers } from "./internal/kv_timers.ts";
+import { isWithdrawal, skipNameOf, WITHDRAWAL_TOPIC } from "./internal/broker_timers.ts";
+import { KvTimers, type StoredTimer } from "./internal/kv_timers.ts";
 import {
   type Backlog,
   BacklogCounter,
@@ -54,11 +55,12 @@ const TIMER_INDEX_POLL_INTERVAL = 5_000;
  */
 const MAX_LISTING_TIME_FRACTION = 0.1;
 
-/** An entry of a lane, without its value. `topic` and `eventKey` are filled in once the value has been read. */
+/** An entry of a lane, without its value. The optional fields are filled in once the value has been read. */
 interface ListedEntry extends Pick<KvEntry, "key" | "revision"> {
   readonly bytes: number;
   topic?: string | undefined;
   eventKey?: string | undefined;
+  isWithdrawal?: boolean;
 }
 
 /** The topics and event keys whose events a read leaves out. */
@@ -381,9 +383,9 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     })();
   }
 
-  /** Deletes a delayed event for a broker if it is not due yet. Returns whether there was such an event. */
-  cancel(broker: string, name: EventName): Promise<boolean> {
-    return this.#timers.cancel(broker, name);
+  /** Returns a timer that is not due yet, once for each address of a broker under which it is stored. */
+  findTimer(broker: string, name: EventName): Promise<readonly StoredTimer[]> {
+    return this.#timers.findByName(broker, name);
   }
 
   findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
@@ -488,8 +490,10 @@ async function readOldest(
   { entries }: LaneListing,
   { hasTopic, keys }: ExclusionFilter,
 ): Promise<readonly EntryWithValue[]> {
-  const isWanted = ({ topic, eventKey }: ListedEntry) =>
-    topic === undefined || !(hasTopic(topic) || keys.has(eventKey));
+  const isWanted = ({ topic, eventKey, isWithdrawal }: ListedEntry) =>
+    topic === undefined ||
+    !(hasTopic(topic) || keys.has(eventKey) ||
+      isWithdrawal && [WITHDRAWAL_TOPIC, skipNameOf(topic)].some(hasTopic));
   const oldestEntries: EntryWithValue[] = [];
   for (const remainingEntries = entries.values(); oldestEntries.length === 0;) {
     const batch: ListedEntry[] = [];
@@ -513,6 +517,7 @@ async function readOldest(
       const event = decodeOutboxEntry(entry.value);
       listed.topic = event?.topic;
       listed.eventKey = event?.key;
+      listed.isWithdrawal = event !== undefined && isWithdrawal(event);
       if (isWanted(listed)) {
         oldestEntries.push({ position: entry.key, order: entry.revision, event, value: entry.value });
       }

@@ -56,6 +56,7 @@ import {
   type OutboxPublishOptions,
   serviceNamesOf,
   topicOf,
+  waitingTimerOf,
   withWriterHeader,
   WRITER_HEADER,
 } from "./waiting_event.ts";
@@ -279,7 +280,8 @@ function openDatabaseOutbox(
     startRelay: (lane) => relays.start(lane),
   });
   relays.start(store);
-  const registration = context.use(outboxes).add({
+  const allOutboxes = context.use(outboxes);
+  const registration = allOutboxes.add({
     name: resource.name,
     stalled: () => relays.stalled,
     backlog: () => store.backlog(),
@@ -287,7 +289,9 @@ function openDatabaseOutbox(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  const timers = context.use(outboxes).addTimers((topic, id) => store.cancelTimer({ topic, id }));
+  const timers = allOutboxes.addTimers((topic, id) =>
+    store.findTimer({ topic, id }, (timer) => waitingTimerOf(timer, context))
+  );
   return new DatabaseOutboxImpl({
     store,
     relays,
@@ -295,6 +299,8 @@ function openDatabaseOutbox(
     registrations: [registration, timers],
     codecs,
     context,
+    claimTimers: (topic) =>
+      allOutboxes.claimTimers(topic, { identity: resource, name: `the outbox of ${resource.name}` }),
     isOpenedLate,
     isOnD1,
     trial: clientTrial,
@@ -324,6 +330,8 @@ interface OutboxDependencies {
   readonly servicesWithOwnLane: readonly string[];
   readonly codecs: Codecs;
   readonly registrations: readonly Disposable[];
+  /** Refuses a topic whose timers this process sets elsewhere. */
+  readonly claimTimers: (topic: string) => void;
   readonly isOpenedLate: boolean;
   readonly isOnD1: boolean;
   readonly trial: ClientTrial | undefined;
@@ -390,7 +398,9 @@ class DatabaseOutboxImpl {
       );
       const encodedEvents = encodedOrDropped.filter((event) => event !== undefined);
       const newEvents = withoutReplacedTimers(encodedEvents);
-      const withdrawals = this.#withdrawalsOf(newEvents.filter(({ isNamedTimer }) => isNamedTimer));
+      const timers = newEvents.filter(({ isNamedTimer }) => isNamedTimer);
+      for (const { topic } of timers) this.#dependencies.claimTimers(topic);
+      const withdrawals = this.#withdrawalsOf(timers);
       const addResult = this.store.writerIn(transaction).add([...withdrawals, ...newEvents]);
       return isPromise(addResult) ? addResult.then(() => ids) : ids;
     });

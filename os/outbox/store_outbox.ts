@@ -11,7 +11,7 @@ import { ANY_BROKER, NO_BROKER } from "../../runtime/base/model/event.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
+import { type Outboxes, outboxes, type TimerEntry } from "../../runtime/events/outboxes.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
@@ -25,12 +25,13 @@ import {
   type EventToPublish,
   serviceNamesOf,
   type WaitingEvent,
+  waitingTimerOf,
   withWriterHeader,
 } from "./waiting_event.ts";
 import { storeWeaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { ownBrokerOf } from "./internal/broker_aliases.ts";
-import { mayHoldTimer, withWithdrawal } from "./internal/broker_timers.ts";
+import { isWithdrawal, mayHoldTimer, Withdrawals, withWithdrawal } from "./internal/broker_timers.ts";
 import { KvOutbox } from "./kv_outbox.ts";
 import { enqueueStepOf, type EventName } from "./outbox_entries.ts";
 import { SingleEventOutbox } from "./internal/single_event_outbox.ts";
@@ -52,6 +53,7 @@ export class StoreOutbox implements AsyncDisposable {
   readonly #url: string;
   readonly #kvOutbox: KvOutbox;
   readonly #outboxes: Outboxes;
+  readonly #withdrawals: Withdrawals;
   readonly #closing = new Closing();
   /**
    * Runs a function in the async context in which the outbox was created. It starts background work that outlives the
@@ -72,10 +74,10 @@ export class StoreOutbox implements AsyncDisposable {
   /** The running publications of events that requests publish themselves. */
   readonly #directPublications = new Set<Promise<void>>();
   /**
-   * The topic and writer of each event that is not counted in the metrics yet, by the value of its step. An event is
-   * counted only when it is committed, because a write may take several attempts.
+   * Each event that is not committed yet and its writer, by the value of its step. An event counts in the metrics only when
+   * it is committed, because a write may take several attempts.
    */
-  readonly #uncountedEvents = new WeakMap<Uint8Array, [topic: string, writer: string | undefined]>();
+  readonly #uncommittedEvents = new WeakMap<Uint8Array, [event: WaitingEvent, writer: string | undefined]>();
 
   /** @param store The store. Its `url` must not contain a password. */
   constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
@@ -87,6 +89,7 @@ export class StoreOutbox implements AsyncDisposable {
       log: context.log,
     });
     this.#outboxes = context.use(outboxes);
+    this.#withdrawals = new Withdrawals(context);
     this.#runInOutboxContext = captureContext(context.system.platform);
   }
 
@@ -119,10 +122,14 @@ export class StoreOutbox implements AsyncDisposable {
    */
   step(event: CapturedEvent, parent: Parent | undefined): KvStep {
     const waitingEvent = encodeWaitingEvent(event, { context: this.#context, parent });
-    const withdraws = waitingEvent.at !== undefined && waitingEvent.id === event.options.id &&
-      mayHoldTimer(processOf(this.#context).broker, waitingEvent.topic);
-    const step = this.#kvStepFor(withdraws ? withWithdrawal(waitingEvent) : waitingEvent, parent);
-    this.#uncountedEvents.set(step.value!, [waitingEvent.topic, parent?.invocation?.service]);
+    const isNamedTimer = waitingEvent.at !== undefined && waitingEvent.id === event.options.id;
+    if (isNamedTimer) {
+      this.#outboxes.claimTimers(waitingEvent.topic, { identity: this.#url, name: `the store ${this.#url}` });
+    }
+    const withdraws = isNamedTimer && mayHoldTimer(processOf(this.#context).broker, waitingEvent.topic);
+    const storedEvent = withdraws ? withWithdrawal(waitingEvent) : waitingEvent;
+    const step = this.#kvStepFor(storedEvent, parent);
+    this.#uncommittedEvents.set(step.value!, [storedEvent, parent?.invocation?.service]);
     return step;
   }
 
@@ -146,10 +153,25 @@ export class StoreOutbox implements AsyncDisposable {
     return enqueueStepOf(withWriterHeader(waitingEvent, { context: this.#context, parent }));
   }
 
-  /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
-  committed({ key, value }: KvStep, revision: number): void {
-    const [topic, writer] = this.#uncountedEvents.get(value!)!;
-    processOf(this.#context).publisher?.countOutbox(topic, "written", writer);
+  /**
+   * Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. For a timer,
+   * it returns a promise that the write should await, and that never rejects: the brief attempt to delete the broker's timer.
+   *
+   * @param timeLeft The time until the deadline of the write's call, in ms.
+   */
+  committed(step: KvStep, revision: number, timeLeft = Infinity): Promise<void> | undefined {
+    const [event, writer] = this.#uncommittedEvents.get(step.value!)!;
+    processOf(this.#context).publisher?.countOutbox(event.topic, "written", writer);
+    const entry = { position: step.key, order: revision, event };
+    // Leave the call time for its response.
+    const pendingWithdrawal = isWithdrawal(event)
+      ? this.#withdrawals.tryAfterWrite(entry, this.#kvOutbox, timeLeft / 2)
+      : undefined;
+    this.#wakeRelay(step, revision);
+    return pendingWithdrawal;
+  }
+
+  #wakeRelay({ key, value }: KvStep, revision: number): void {
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
@@ -160,15 +182,27 @@ export class StoreOutbox implements AsyncDisposable {
     );
     // Close the relay immediately: a closing relay tries each remaining event once.
     const pendingPublish: Promise<void> = this.#runInOutboxContext(() =>
-      new Relay(singleEventOutbox, { codecs: this.#codecs!, context })
+      new Relay(singleEventOutbox, {
+        codecs: this.#codecs ??= createCodecs([], LIMITS),
+        context,
+        withdrawals: this.#withdrawals,
+      })
     )
       [Symbol.asyncDispose]().finally(() => this.#directPublications.delete(pendingPublish));
     this.#directPublications.add(pendingPublish);
   }
 
-  /** Deletes a delayed event that is not due yet. Returns whether there was such an event. */
-  cancel(name: EventName): Promise<boolean> {
-    return this.#kvOutbox.cancel(this.#context.brokerName(), name);
+  /** Returns the entries of a timer that is not due yet. */
+  async findTimer(name: EventName): Promise<readonly Required<TimerEntry>[]> {
+    return (await this.#kvOutbox.findTimer(this.#context.brokerName(), name)).map(({ remove, replace }) => ({
+      delete: async () => await remove() !== undefined,
+      replace: async (timer) => {
+        const step = this.#kvStepFor(waitingTimerOf(timer, this.#context), undefined);
+        const revision = await replace(step);
+        if (revision !== undefined) this.#wakeRelay(step, revision);
+        return revision !== undefined;
+      },
+    }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -202,7 +236,7 @@ export class StoreOutbox implements AsyncDisposable {
   #startRelay(): void {
     const codecs = this.#codecs ??= createCodecs([], LIMITS);
     this.#relay ??= this.#runInOutboxContext(() =>
-      new Relay(this.#kvOutbox, { codecs, context: this.#context })
+      new Relay(this.#kvOutbox, { codecs, context: this.#context, withdrawals: this.#withdrawals })
     );
     this.#registerOutbox();
   }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { RefusedMessage } from "../../runtime/broker/broker.ts";
+import { RefusedMessage, type ScheduledMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/rules.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
@@ -52,6 +52,9 @@ export const INTERCEPTED_HEADER = "Micro-Outbox-Intercepted";
 
 /** The header with a random id of the write that has stored an event. Events of releases before 0.4.0 lack it. */
 export const WRITE_ID_HEADER = "Micro-Outbox-Write";
+
+/** The header of a timer of `publish` that has replaced a write's. It is complete, and goes to the broker as it is. */
+export const COMPLETE_HEADER = "Micro-Outbox-Complete";
 
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
@@ -229,6 +232,25 @@ export function encodeWaitingEvent(
   return dueAt === undefined
     ? waitingEvent
     : withOccurrence(waitingEvent, occurrenceOf(dueAt, uuid(entropy)));
+}
+
+/** Returns the event with which an outbox holds a timer of `publish`. */
+export function waitingTimerOf(
+  { topic, at, message: { id, key, header, body } }: ScheduledMessage,
+  { brokerName, system: { entropy } }: Pick<ResourceContext, "system" | "brokerName">,
+): WaitingEvent {
+  const ownHeaders = { [COMPLETE_HEADER]: "1", [INTERCEPTED_HEADER]: "1", [WRITE_ID_HEADER]: uuid(entropy) };
+  const dueAt = Math.ceil(at);
+  return {
+    id,
+    topic,
+    key,
+    header: { ...header, ...ownHeaders },
+    body,
+    broker: brokerName(),
+    time: dueAt,
+    at: dueAt,
+  };
 }
 
 /** Returns the names of the services that a process runs. */

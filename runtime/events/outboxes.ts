@@ -11,12 +11,18 @@ import { ANY_BROKER, type OutboxState, stuckSince } from "../base/model/event.ts
 import type { Resource, ResourceContext } from "../base/model/resource.ts";
 import type { Timer } from "../base/system/clock.ts";
 import type { DelayedEventSource } from "./internal/delayed_events.ts";
+import type { FindTimer } from "./internal/timers.ts";
+
+export { type TimerEntry, withdrawInBroker } from "./internal/timers.ts";
 
 /**
  * When to check for events that no process publishes, in ms: `first` is the delay after the first outbox was opened,
  * and `every` is the interval from then on.
  */
 const ORPHAN_CHECK_DELAYS = { first: 10_000, every: 300_000 };
+
+/** For how many topics a process remembers the home of their timers. The limit is for topics that have an id in their name. */
+const MAX_TIMER_HOMES = 10_000;
 
 /** An open outbox. */
 export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, ScheduledMessages {
@@ -31,14 +37,20 @@ export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, Schedul
   reassign(from: string, to: string): Promise<number>;
 }
 
-/** Deletes a timer in an outbox. Resolves to whether there was one, or to `undefined` if the outbox cannot hold timers. */
-export type CancelTimer = (topic: string, id: string) => Promise<boolean | undefined>;
+/** A store or a database in which writes set timers. */
+export interface TimerHome {
+  /** What two homes share if they are the same. */
+  readonly identity: unknown;
+  /** Its name in an error message. */
+  readonly name: string;
+}
 
 /** The registry of a process's open outboxes. */
 export class Outboxes implements Disposable {
   readonly #context: ResourceContext;
   readonly #openOutboxes = new Set<OpenOutbox>();
-  readonly #cancelFunctions = new Set<CancelTimer>();
+  readonly #timerFinders = new Set<FindTimer>();
+  readonly #timerHomesByTopic = new Map<string, TimerHome>();
   #timer: Timer | undefined;
 
   constructor(context: ResourceContext) {
@@ -55,17 +67,33 @@ export class Outboxes implements Disposable {
     return { [Symbol.dispose]: () => void this.#openOutboxes.delete(outbox) };
   }
 
-  /**
-   * Lets {@link Outboxes.cancel} reach an outbox, which need not be open yet. Disposing the result ends that.
-   */
-  addTimers(cancel: CancelTimer): Disposable {
-    this.#cancelFunctions.add(cancel);
-    return { [Symbol.dispose]: () => void this.#cancelFunctions.delete(cancel) };
+  /** Lets {@link Outboxes.findTimer} reach an outbox, which need not be open yet. Disposing the result ends that. */
+  addTimers(find: FindTimer): Disposable {
+    this.#timerFinders.add(find);
+    return { [Symbol.dispose]: () => void this.#timerFinders.delete(find) };
   }
 
-  /** Deletes a timer in all outboxes, and returns the result of each. */
-  cancel(topic: string, id: string): readonly ReturnType<CancelTimer>[] {
-    return Array.from(this.#cancelFunctions, (cancel) => cancel(topic, id));
+  /** Returns the entries of a timer in all outboxes, or `undefined` if none of them can hold timers. */
+  async findTimer(topic: string, id: string): ReturnType<FindTimer> {
+    const results = await Promise.all(Array.from(this.#timerFinders, (find) => find(topic, id)));
+    return results.some(Boolean) ? results.flatMap((entries) => entries ?? []) : undefined;
+  }
+
+  /**
+   * Records where the writes of this process set the timers of a topic.
+   *
+   * @throws {TypeError} If they have set one elsewhere, because neither write would replace the timer of the other.
+   */
+  claimTimers(topic: string, home: TimerHome): void {
+    const firstHome = this.#timerHomesByTopic.get(topic);
+    if (firstHome === undefined) {
+      if (this.#timerHomesByTopic.size < MAX_TIMER_HOMES) this.#timerHomesByTopic.set(topic, home);
+    } else if (firstHome.identity !== home.identity) {
+      throw new TypeError(
+        `The timers of "${topic}" are in ${firstHome.name}, so a timer in ${home.name} would not replace them. Set all ` +
+          "timers of a topic in one store or outbox, or with publish",
+      );
+    }
   }
 
   /** The open outboxes, as sources of delayed events. */

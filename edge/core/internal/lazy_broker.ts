@@ -62,10 +62,10 @@ export class LazyBroker implements Broker {
     return await broker.publish(topic, message, options);
   }
 
-  async cancel(topic: string, id: string): Promise<boolean> {
+  async cancel(topic: string, id: string, occurrence?: string): Promise<boolean> {
     const broker = await this.#open();
     if (broker.cancel === undefined) throw this.#missingAbilityError("schedule");
-    return await broker.cancel(topic, id);
+    return await broker.cancel(topic, id, occurrence);
   }
 
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {

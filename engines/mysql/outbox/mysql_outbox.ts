@@ -86,6 +86,8 @@ const SQL_EXPRESSIONS: SqlExpressions = {
   indexOf: "instr",
   limit: String,
   // Compare hashes of the keys, because the server cannot cache a subquery's results if they are blobs.
+  setKeyAndBody: ({ key, body }, parameter) =>
+    `muon_outbox.key = ${parameter(key)}, body = ${parameter(body)}`,
   keyIn: (table) => `SHA2(${table}.key, 256)`,
   isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
@@ -177,10 +179,12 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return this.#runWriteStatements(...SQL_EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
-  async recordTimerChange(timer: EventName): Promise<void> {
+  async recordTimerChange(timer: EventName, dueAt = 0): Promise<void> {
+    // Keep the lock row until the timer is due, because a transaction looks for no timer without it.
     await this.#runWriteStatements([
-      "UPDATE muon_outbox_locks SET time = time + 1 WHERE name = SHA2($1, 256)",
+      "UPDATE muon_outbox_locks SET time = GREATEST(time + 1, $2 * 1000) WHERE name = SHA2($1, 256)",
       timerLockNameOf(timer),
+      dueAt,
     ]);
   }
 

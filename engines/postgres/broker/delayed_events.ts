@@ -46,6 +46,8 @@ const IS_DUE_SOON_SQL = `((SELECT min(at) FROM muon_broker_later) <= ${
 } + $1::int) IS TRUE`;
 const MATCHING_EVENTS_SQL = `FROM muon_broker_later
 WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
+const EXISTING_SQL = `SELECT topic, id FROM json_to_recordset($1::text::json) AS event(topic text, id text),
+  LATERAL (SELECT FROM muon_broker_later WHERE topic = event.topic AND id = event.id LIMIT 1) found`;
 const BODY_SIZES_SQL = `SELECT length(body) AS size ${MATCHING_EVENTS_SQL}`;
 const FIND_SQL = `SELECT topic, at, id, key, header, body ${MATCHING_EVENTS_SQL}`;
 const DELIVER_NOW_SQL = `
@@ -106,6 +108,17 @@ export function postgresSchedule(
       "at" in change ? (change.key?.length ?? 0) + change.header.length + change.body.length : 0,
     send: (batch) => applyChanges(server, batch),
   });
+  // Each write with a timer looks for its namesake here, and seldom finds one. So one statement checks many names.
+  const lookups = new OrderedBatches<DelayedEventId, boolean>({
+    platform,
+    most: BATCH_ROWS,
+    async send(names) {
+      const keys = new Set(
+        (await server.query<DelayedEventId>(EXISTING_SQL, [JSON.stringify(names)])).map(keyOf),
+      );
+      return (name) => keys.has(keyOf(name));
+    },
+  });
   return {
     async add(topic, message, { at, delay, signal }) {
       await untilAborted(
@@ -121,6 +134,11 @@ export function postgresSchedule(
     },
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
+      if (topic !== null && id !== null) {
+        if (id.includes("\0") || !await lookups.add({ topic: topic.toWellFormed(), id: id.toWellFormed() })) {
+          return [];
+        }
+      }
       const sizeRows = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
       const eventCount = countToReachBytes(sizeRows.map(({ size }) => size), bytes);
       const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND_SQL, [
@@ -167,7 +185,6 @@ async function applyChanges(
   server: BrokerDatabase,
   changes: readonly ScheduleChange[],
 ): Promise<(change: ScheduleChange) => boolean> {
-  const keyOf = ({ topic, id }: DelayedEventId): string => `${topic} ${id}`;
   const writeChanges = async (
     statement: string,
     rows: readonly ScheduleChange[],
@@ -195,4 +212,8 @@ async function applyChanges(
   }
   await writeChanges(ADD_SQL, [...additionsByKey.values()]);
   return (change) => successfulCancellations.has(change);
+}
+
+function keyOf({ topic, id }: DelayedEventId): string {
+  return `${topic} ${id}`;
 }

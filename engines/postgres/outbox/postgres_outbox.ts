@@ -75,6 +75,8 @@ const SQL_EXPRESSIONS: SqlExpressions = {
   // Hide the limit from the planner in a subquery. The statistics of a queue table are always outdated, and if a
   // visible limit exceeded the estimated row count, the plan would sort the whole backlog.
   limit: (count) => `(SELECT ${count})`,
+  setKeyAndBody: ({ key, body }, parameter) =>
+    `key = ${parameter(key)}, body = decode(${parameter(toBase64(body))}, 'base64')`,
   keyIn: (table) => `${table}.key`,
   isOneOf(column, texts, parameter) {
     const set = parameter(JSON.stringify(Object.fromEntries(texts.map((text) => [text, 1]))));

@@ -34,8 +34,11 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const { sql } = await file.current();
-      const matchingRowsSql =
-        "FROM later WHERE topic=coalesce(?, topic) AND id=coalesce(?, id) ORDER BY at, number LIMIT ?";
+      // Spell out the search for one timer, so that it uses the index.
+      const condition = topic === null || id === null
+        ? "topic=coalesce(?, topic) AND id=coalesce(?, id)"
+        : "topic=? AND id=?";
+      const matchingRowsSql = `FROM later WHERE ${condition} ORDER BY at, number LIMIT ?`;
       const rows = file.repairAndRead(() => {
         const sizes = sql(`SELECT length(body) AS size ${matchingRowsSql}`).all(topic, id, limit);
         return sql(`SELECT * ${matchingRowsSql}`).all(

@@ -78,6 +78,7 @@ const SQL_EXPRESSIONS: SqlExpressions = {
   handledTime: "$1",
   brokerIds: brokerIdStatementsOf(String(BROKER_ID_ROW_TIME)),
   limit: String,
+  setKeyAndBody: ({ key, body }, parameter) => `key = ${parameter(key)}, body = ${parameter(body)}`,
   keyIn: (table) => `${table}.key`,
   isOneOf: (column, texts, parameter) =>
     `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,

@@ -119,7 +119,8 @@ test("a timer that is canceled at another address after the relay has read it st
   await relayed.lease("one");
   const postponed = [...await relayed.oldest("one", new Set())];
   await relayed.noteId("other", "1");
-  assert.equal(await outboxOf("other").cancel("other", { topic: "a", id: "1" }), true);
+  const [timer] = await outboxOf("other").findTimer("other", { topic: "a", id: "1" });
+  assert.ok(await timer.remove());
   await relayed.settle({ published: [], refused: new Map(), postponed });
   assert.deepEqual([postponed.length, await relayed.findScheduled({ limit: 9, bytes: 999 })], [1, []]);
 });

@@ -1,10 +1,10 @@
 /**
- * Keeps a topic and an id to one timer, although a broker and an outbox can both hold timers.
+ * Lets a write replace or cancel a timer that `publish` has set in the broker.
  *
- * `publish` deletes the timer in the outboxes before it sets one in the broker. A write cannot reach the broker in its
- * commit, so it stores a *withdrawal*: an entry that makes the relay delete the broker's timer. In a key-value store, that
- * entry is the new timer itself, which the relay reads once. A relay never reads a waiting timer of an SQL outbox, so there
- * the withdrawal is a row of its own. `publish` deletes a waiting withdrawal, too, so none applies to a later timer.
+ * A write cannot reach the broker in its commit, so it stores a *withdrawal*: an entry that makes the relay delete the
+ * broker's timer. In a key-value store, that entry is the new timer itself, which the relay reads once. A relay never reads
+ * a waiting timer of an SQL outbox, so there the withdrawal is a row of its own. `runtime/events/internal/timers.ts` has
+ * the other direction.
  *
  * @module
  */
@@ -12,17 +12,27 @@
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import { isSystemTopic } from "../../../runtime/broker/no_broker.ts";
 import { brokerOf } from "../../../runtime/broker/routes.ts";
-import { OCCURRENCE_HEADER, uniqueIdOf } from "../../../runtime/broker/rules.ts";
-import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { uniqueIdOf } from "../../../runtime/broker/rules.ts";
+import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
+import { waitAtMost } from "../../../runtime/base/system/clock.ts";
+import { withdrawInBroker } from "../../../runtime/events/outboxes.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { EventName } from "../outbox_entries.ts";
+import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 
 /** The header of a withdrawal. Like all headers that begin with `Micro-Outbox`, it is not published. */
 const WITHDRAWS_HEADER = "Micro-Outbox-Withdraws";
 
 /** The topic of a withdrawal that is a row of its own. Its body names the timer. */
-const WITHDRAWAL_TOPIC = "muon.timer.withdrawn";
+export const WITHDRAWAL_TOPIC = "muon.timer.withdrawn";
+
+/** How long a write waits for its withdrawal, in ms. */
+const WRITE_PATIENCE = 1_000;
+
+/** How many withdrawals of writes are remembered for the relay. Another process's relay may read them instead. */
+const MAX_REMEMBERED = 10_000;
 
 /** Whether `publish` can set timers of a topic in the broker. */
 export function mayHoldTimer(broker: Broker | undefined, topic: string): boolean {
@@ -65,25 +75,57 @@ export function isWithdrawal({ topic, header, at }: WaitingEvent): boolean {
 }
 
 /**
- * Deletes the timer in the broker that a withdrawal names, unless it was set after the withdrawal.
- *
- * @param isStored Reads whether the outbox still has the withdrawal.
+ * Returns the name by which a read skips the withdrawals that are stored with a topic, but not the topic's events.
+ * {@link WITHDRAWAL_TOPIC} skips all withdrawals.
  */
-export async function withdrawTimer(
-  withdrawal: WaitingEvent,
-  { broker: routedBroker, isStored }: { readonly broker: Broker; readonly isStored: () => Promise<boolean> },
-): Promise<void> {
-  const { topic, id }: EventName = withdrawal.topic === WITHDRAWAL_TOPIC
-    ? JSON.parse(text(withdrawal.body))
-    : withdrawal;
-  const broker = brokerOf(routedBroker, topic);
-  // Read the broker before the outbox. If the withdrawal is still there, no later `publish` has set the timer found.
-  const timers = await broker.findScheduled?.({ topic, id, limit: 1 });
-  if (timers?.length === 0 || !await isStored()) return;
+export function skipNameOf(topic: string): string {
+  return topic === WITHDRAWAL_TOPIC ? topic : `${WITHDRAWAL_TOPIC} ${topic}`;
+}
+
+/** Carries out the withdrawals of one outbox. A broker batches those that run at the same time. */
+export class Withdrawals {
+  readonly #context: Pick<ResourceContext, "process" | "system">;
+  /** The attempts of this process's writes, so that its relay need not ask the broker again. */
+  readonly #attemptsOfWrites = new Map<string, Promise<void>>();
+  /** Whether the last write has waited in vain. Writes then do not wait, so that an outage of the broker does not slow them. */
+  #isBrokerSlow = false;
+
+  constructor(context: Pick<ResourceContext, "process" | "system">) {
+    this.#context = context;
+  }
+
+  /** Tries a withdrawal that a write has just committed, and waits at most `ms` for it. Never rejects. */
+  async tryAfterWrite(entry: OutboxEntry, store: Pick<RelaySource, "has">, ms: number): Promise<void> {
+    const attempt = this.#withdraw(entry, store);
+    const attempts = this.#attemptsOfWrites.set(`${entry.order} ${entry.position}`, attempt);
+    if (attempts.size > MAX_REMEMBERED) attempts.delete(attempts.keys().next().value!);
+    let hasEnded = false;
+    const ending = attempt.then(() => this.#isBrokerSlow = false, () => {}).then(() => hasEnded = true);
+    if (this.#isBrokerSlow) return;
+    await waitAtMost(this.#context.system.clock, Math.min(ms, WRITE_PATIENCE), ending);
+    if (!hasEnded && ms >= WRITE_PATIENCE) this.#isBrokerSlow = true;
+  }
+
+  /** Carries out a withdrawal that a relay has read, unless its write has done so. */
+  finish(entry: OutboxEntry, store: Pick<RelaySource, "has">): Promise<void> {
+    const key = `${entry.order} ${entry.position}`;
+    const attempt = this.#attemptsOfWrites.get(key);
+    this.#attemptsOfWrites.delete(key);
+    return attempt?.catch(() => this.#withdraw(entry, store)) ?? this.#withdraw(entry, store);
+  }
+
+  async #withdraw(entry: OutboxEntry, store: Pick<RelaySource, "has">): Promise<void> {
+    const { topic, id } = timerNameOf(entry.event!);
+    const broker = brokerOf(processOf(this.#context).broker!, topic);
+    await withdrawInBroker(broker, { topic, id }, () => store.has(entry));
+  }
+}
+
+/** @throws {TypeError} If the withdrawal's row is damaged. */
+function timerNameOf(withdrawal: WaitingEvent): EventName {
   try {
-    await broker.cancel?.(topic, id, timers?.[0]?.message.header[OCCURRENCE_HEADER]);
-  } catch (error) {
-    // On the edge, a broker tells only at its first use that it has no timers.
-    if (MuonError.from(error).status !== "unimplemented") throw error;
+    return withdrawal.topic === WITHDRAWAL_TOPIC ? JSON.parse(text(withdrawal.body)) : withdrawal;
+  } catch (cause) {
+    throw new TypeError("The withdrawal names no timer", { cause });
   }
 }

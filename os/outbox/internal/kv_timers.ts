@@ -54,6 +54,14 @@ interface TimerEntries {
   readonly deletion: readonly KvStep[];
 }
 
+/** A timer that was found. Each method returns the revision of its commit, or `undefined` if the timer has changed since. */
+export interface StoredTimer {
+  /** Deletes the timer. */
+  readonly remove: () => Promise<number | undefined>;
+  /** Commits the step that adds a newer version of the timer to its lane. */
+  readonly replace: (step: KvStep) => Promise<number | undefined>;
+}
+
 /** Stores, finds and cancels the timers of an outbox. */
 export class KvTimers {
   readonly #openKv: () => Promise<Kv>;
@@ -72,7 +80,8 @@ export class KvTimers {
   async moveToIndex(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
     if (entries.length === 0) return;
     const brokerAddresses = await this.#brokerAddressesOf(ownBroker);
-    for (const entry of entries) await this.#moveToIndex(entry, brokerAddresses);
+    // Move them at the same time, so that the store can batch the commits.
+    await Promise.all(entries.map((entry) => this.#moveToIndex(entry, brokerAddresses)));
   }
 
   /**
@@ -146,13 +155,27 @@ export class KvTimers {
     return Infinity;
   }
 
-  /** Deletes a timer that is not due yet, under all addresses of a broker. Returns whether the timer existed. */
-  async cancel(ownBroker: string, name: EventName): Promise<boolean> {
-    let wasFound = false;
-    for (const address of await this.#brokerAddressesOf(ownBroker)) {
-      if (await this.#removeTimer(address, name, { publishes: false })) wasFound = true;
+  /** Returns a timer that is not due yet, once for each address of a broker under which it is stored. */
+  async findByName(ownBroker: string, name: EventName): Promise<readonly StoredTimer[]> {
+    const kv = await this.#openKv();
+    const timers: StoredTimer[] = [];
+    for (const address of (await this.#brokerAddressesOf(ownBroker)).toReversed()) {
+      const { deletion } = await readTimerEntries(kv, address, name);
+      if (deletion.length === 0) continue;
+      // Leave an indexed version to the relay, as a write does. If it went now, another reader could miss both versions.
+      const conditions = deletion.flatMap(({ key, revision }) =>
+        revision === undefined ? [] : { key, revision }
+      );
+      timers.push({
+        remove: () => kv.commit(deletion),
+        replace: (step) =>
+          kv.commit([
+            ...conditions.filter(({ key }) => key !== step.key),
+            { ...conditions.find(({ key }) => key === step.key), ...step },
+          ]),
+      });
     }
-    return wasFound;
+    return timers;
   }
 
   /**
@@ -190,7 +213,7 @@ export class KvTimers {
     let wasFound = false;
     for await (const timer of this.#listAllDelayedEvents()) {
       if (!matchesScheduledQuery(timer, { topic, id })) continue;
-      if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) wasFound = true;
+      if (await this.#enqueueNow(timer.broker, { topic, id })) wasFound = true;
     }
     return wasFound;
   }
@@ -211,20 +234,13 @@ export class KvTimers {
     }
   }
 
-  /**
-   * Deletes a delayed event, and returns whether it existed. With `publishes`, the same commit adds the event to its
-   * lane as a due event.
-   */
-  async #removeTimer(
-    broker: string,
-    name: EventName,
-    { publishes }: { readonly publishes: boolean },
-  ): Promise<boolean> {
+  /** Replaces a delayed event with a due one, and returns whether it existed. */
+  async #enqueueNow(broker: string, name: EventName): Promise<boolean> {
     const kv = await this.#openKv();
     for (;;) {
       const { unseen, indexed, deletion } = await readTimerEntries(kv, broker, name);
       if (deletion.length === 0) return false;
-      const event = publishes ? decodeOutboxEntry((unseen ?? indexed)!.value) : undefined;
+      const event = decodeOutboxEntry((unseen ?? indexed)!.value);
       const enqueueStep = event &&
         enqueueStepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
       if (await commitInChunks(kv, enqueueStep === undefined ? deletion : [...deletion, enqueueStep])) {

@@ -21,11 +21,13 @@ import type {
 } from "../outbox_store.ts";
 import { PostgresOutbox } from "../../../engines/postgres/outbox/postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "../sql/sql_outbox.ts";
+import type { TimerEntry } from "../../../runtime/events/outboxes.ts";
+import type { EncodeTimer } from "../sql/timer_rows.ts";
 import type { OutboxWriter } from "../sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "../../../engines/sqlite/outbox/sqlite_outbox.ts";
 
 /** An outbox that writes events within the program's database transactions. */
-export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready" | "cancelTimer">;
+export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready" | "findTimer">;
 
 /** Options of {@link openOutbox}. */
 export interface OpenOutboxOptions extends SqlOutboxOptions {
@@ -154,8 +156,8 @@ class DeferredOutbox implements TransactionalOutbox {
     return await (await this.#getOutbox()).deliverNow(topic, id);
   }
 
-  async cancelTimer(timer: EventName): Promise<boolean> {
-    return await (await this.#getOutbox()).cancelTimer(timer);
+  async findTimer(timer: EventName, encode: EncodeTimer): Promise<readonly TimerEntry[]> {
+    return await (await this.#getOutbox()).findTimer(timer, encode);
   }
 
   async reassign(from: string, to: string): Promise<number> {

@@ -158,7 +158,7 @@ for (const loss of ["is taken", "expires"]) {
     await using world = await start(inKv);
     const shop = await world.process("a");
     const signals = [];
-    shop.mesh.broker.publish = (
+    shop.broker.publish = (
       _topic,
       _message,
       { signal },

@@ -8,8 +8,7 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { redact } from "../../../runtime/base/log/redact.ts";
-import { isWithdrawal } from "../internal/broker_timers.ts";
-import type { BatchOutcome, OutboxEntry, RelaySource } from "../outbox_store.ts";
+import type { BatchOutcome, OutboxEntry } from "../outbox_store.ts";
 import { serviceNamesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
 import { FailingTopics, FAILURE_GRACE_PERIOD } from "./failing_topics.ts";
 import type { LaneLeases } from "./leases.ts";
@@ -30,8 +29,6 @@ export interface PagePublisherDependencies {
   readonly codecs: Codecs;
   /** The publisher, broker name, system and log of the process. */
   readonly context: RelayContext;
-  /** The outbox. */
-  readonly store: Pick<RelaySource, "has">;
   /** Reports the loss of a lease, which aborts the running publications. */
   readonly leases: Pick<LaneLeases, "onLoss">;
   /** Records failed events, to detect that the relay is stalled. */
@@ -147,7 +144,7 @@ export class PagePublisher {
       const entry = entries[from + startedEntries.length]!;
       const { event } = entry;
       if (
-        event === undefined || isIdleTimer(event) || this.failingTopics.skippedTopics.has(event.topic) ||
+        event === undefined || event.at !== undefined || this.failingTopics.skippedTopics.has(event.topic) ||
         heldKeys.has(event.key)
       ) {
         startedEntries.push({ entry });
@@ -164,15 +161,15 @@ export class PagePublisher {
 
   #recordUnpublishable(entry: OutboxEntry, outcome: BatchOutcome): void {
     const { event, position } = entry;
-    if (event !== undefined && isIdleTimer(event)) outcome.postponed.push(entry);
+    if (event?.at !== undefined) outcome.postponed.push(entry);
     if (event !== undefined) return;
     outcome.refused.set(entry, { reason: "the entry is no event" });
     this.#context.log.error("an entry of the outbox is no event; it stays there", { position });
   }
 
   #recordPublished(entry: OutboxEntry, outcome: BatchOutcome): void {
-    const { topic, at } = entry.event!;
-    (at === undefined ? outcome.published : outcome.postponed).push(entry);
+    const { topic } = entry.event!;
+    outcome.published.push(entry);
     this.failingTopics.recordSuccess(topic);
     this.#stallDetector.recordTopicSuccess(topic);
     if (this.#loggedSkippedTopics.delete(topic)) {
@@ -248,11 +245,6 @@ export class PagePublisher {
     }
     return true;
   }
-}
-
-/** Whether an event is a timer for which the relay has nothing to do before its time. */
-function isIdleTimer(event: WaitingEvent): boolean {
-  return event.at !== undefined && !isWithdrawal(event);
 }
 
 function reasonOf({ detail }: MuonError): string {

@@ -22,11 +22,10 @@ import { isNewerFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { type Provenance, WrongBrokerError } from "../../../runtime/events/events.ts";
-import { isWithdrawal, withdrawTimer } from "../internal/broker_timers.ts";
-import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
+import type { OutboxEntry } from "../outbox_store.ts";
 import type { LaneLeases } from "./leases.ts";
 import { splitRecordFormat } from "../internal/record_format.ts";
-import { INTERCEPTED_HEADER, WRITE_ID_HEADER } from "../waiting_event.ts";
+import { COMPLETE_HEADER, INTERCEPTED_HEADER, WRITE_ID_HEADER } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
 export const PUBLISH_TIMEOUT = 5_000;
@@ -66,7 +65,6 @@ export interface Publication {
 interface SequenceDependencies {
   readonly codecs: Codecs;
   readonly context: Pick<ResourceContext, "process" | "system">;
-  readonly store: Pick<RelaySource, "has">;
   readonly leases: Pick<LaneLeases, "onLoss">;
 }
 
@@ -77,7 +75,6 @@ interface SequenceDependencies {
 export class PublicationSequence {
   readonly #codecs: Codecs;
   readonly #context: SequenceDependencies["context"];
-  readonly #store: SequenceDependencies["store"];
   readonly #leases: SequenceDependencies["leases"];
   readonly #runningPublications = new Map<AbortController, OutboxEntry>();
   /** The total size of the events that are being published, in bytes. */
@@ -87,16 +84,15 @@ export class PublicationSequence {
   #timer: Timer | undefined;
   #lossListener: Disposable | undefined;
 
-  constructor({ codecs, context, store, leases }: SequenceDependencies) {
+  constructor({ codecs, context, leases }: SequenceDependencies) {
     this.#leases = leases;
-    this.#store = store;
     this.#codecs = codecs;
     this.#context = context;
   }
 
   /**
    * Starts to publish an entry's event, and resolves when the next event may start. With `alone`, the event is not added
-   * to a batch. A withdrawal is carried out instead.
+   * to a batch.
    */
   begin(entry: OutboxEntry, { alone }: { readonly alone: boolean }): Promise<Publication> {
     return new Promise((resolve) => {
@@ -106,16 +102,26 @@ export class PublicationSequence {
         sequence: this,
         queued: (): void => void Promise.resolve().then(resolveAsQueued),
       };
-      const pendingFailure = isWithdrawal(entry.event!)
-        ? this.#withdraw(entry)
-        : this.#publishEvent(entry, alone ? undefined : sequenceOptions);
+      const pendingFailure = entry.event!.header[COMPLETE_HEADER] === undefined
+        ? this.#publishEvent(entry, alone ? undefined : sequenceOptions)
+        : this.#publishMessage(entry, alone ? undefined : sequenceOptions);
       void pendingFailure.then(() => resolve({ failure: pendingFailure, isQueued: false }));
     });
   }
 
-  #withdraw(entry: OutboxEntry): Promise<PublishFailure | undefined> {
-    const options = { broker: processOf(this.#context).broker!, isStored: () => this.#store.has(entry) };
-    return this.#attempt(entry, (signal) => untilAborted(withdrawTimer(entry.event!, options), signal));
+  #publishMessage(
+    entry: OutboxEntry,
+    inSequence: InSequence | undefined,
+  ): Promise<PublishFailure | undefined> {
+    const { id, topic, key, header, body } = entry.event!;
+    const ownHeader = Object.fromEntries(
+      Object.entries(header).filter(([name]) => !name.startsWith("Micro-Outbox")),
+    );
+    return this.#attempt(entry, (signal) => {
+      const options = { signal, inSequence, deduplicationId: deduplicationIdOf(entry) };
+      const { broker } = processOf(this.#context);
+      return untilAborted(broker!.publish(topic, { id, key, header: ownHeader, body }, options), signal);
+    });
   }
 
   async #publishEvent(
@@ -244,7 +250,7 @@ function decodeFailureOf(cause: unknown): PublishFailure {
 }
 
 /** Whether an error is permanent, so that the same event would be refused again. */
-function isPermanentError(thrown: unknown): boolean {
+export function isPermanentError(thrown: unknown): boolean {
   return thrown instanceof RefusedMessage || thrown instanceof TypeError || thrown instanceof RangeError ||
     PERMANENT_STATUSES.has(MuonError.from(thrown).status);
 }

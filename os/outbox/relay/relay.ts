@@ -7,8 +7,9 @@
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { processOf } from "../../../runtime/mesh/process.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
-import { sleepUntilPoll } from "../../../runtime/base/system/clock.ts";
+import { sleepUntilPoll, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
+import { isWithdrawal, Withdrawals } from "../internal/broker_timers.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
 import { OutboxCleanUp } from "./clean_up.ts";
@@ -16,6 +17,7 @@ import { RELAY_RETRY_PAUSE } from "./failing_topics.ts";
 import { LaneLeases } from "./leases.ts";
 import { PagePublisher, type RelayContext } from "./page_publisher.ts";
 import { StallDetector } from "./stall.ts";
+import { WithdrawalBatches } from "./withdrawal_batches.ts";
 
 /** How often the outbox is polled when no notification arrives, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -37,6 +39,19 @@ const ASSUMED_EVENT_TIME = 5;
 const MAX_PAGE_GROWTH = 4;
 /** How long a relay keeps starting further events after the outbox has begun to close, in ms. */
 const CLOSE_GRACE_PERIOD = 2_000;
+
+/** How long a round waits for its withdrawals, in ms. They go on afterwards, but that costs the relay further rounds. */
+const WITHDRAWAL_PATIENCE = 50;
+
+/** What a relay needs beside its outbox. */
+export interface RelayOptions {
+  /** The codecs that decode the stored events. */
+  readonly codecs: Codecs;
+  /** The outbox's context. */
+  readonly context: RelayContext;
+  /** Knows the withdrawals that writes have tried. @default {they try none} */
+  readonly withdrawals?: Withdrawals;
+}
 
 /** The result of one round of the relay, in which it polls the outbox and publishes at most one page. */
 type RoundResult =
@@ -60,6 +75,7 @@ export class Relay implements AsyncDisposable {
    * round then fails only if the store fails.
    */
   readonly #brokerPublishers: BrokerPublishers | undefined;
+  readonly #withdrawalBatches: WithdrawalBatches;
   readonly #cleanUp: OutboxCleanUp;
   readonly #closeController = new AbortController();
   readonly #caughtUpResolvers = Promise.withResolvers<void>();
@@ -80,7 +96,7 @@ export class Relay implements AsyncDisposable {
     | { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] }
     | undefined;
 
-  constructor(store: RelaySource, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
+  constructor(store: RelaySource, { codecs, context, withdrawals = new Withdrawals(context) }: RelayOptions) {
     const { clock } = context.system;
     this.#store = store;
     this.#context = context;
@@ -90,6 +106,7 @@ export class Relay implements AsyncDisposable {
     const routes = processOf(context).broker?.externalRoutes;
     this.#publisher = new PagePublisher(dependencies);
     this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
+    this.#withdrawalBatches = new WithdrawalBatches({ ...dependencies, withdrawals });
     this.#cleanUp = new OutboxCleanUp(store, {
       clock,
       log: context.log,
@@ -128,6 +145,7 @@ export class Relay implements AsyncDisposable {
     this.#brokerPublishers?.endPauses();
     this.wake();
     await this.#runningLoop;
+    await this.#withdrawalBatches.running;
     await this.#cleanUp.finished;
   }
 
@@ -150,12 +168,14 @@ export class Relay implements AsyncDisposable {
       if (roundResult.state !== "more" && this.#brokerPublishers?.isPublishing) {
         if (signal.aborted) await this.#brokerPublishers.anyEnded();
       } else if (roundResult.state !== "more") {
-        this.#caughtUpResolvers.resolve();
+        const pendingWithdrawals = this.#withdrawalBatches.running;
+        if (pendingWithdrawals === undefined) this.#caughtUpResolvers.resolve();
         // Release the leases. Another process may be able to reach the broker, or may just have written an event.
         const pendingRelease = this.#leases.hold([]);
         clock.track?.(pendingRelease);
         await pendingRelease;
-        if (wasClosing) return;
+        if (wasClosing && pendingWithdrawals === undefined) return;
+        if (signal.aborted) await pendingWithdrawals;
       }
       if (roundResult.state === "failed") {
         if (failureCount === 0) {
@@ -246,8 +266,20 @@ export class Relay implements AsyncDisposable {
     const page = prefetchedPage !== undefined && isPrefetchValid
       ? prefetchedPage.entries
       : await this.#readPage(leasedLanes);
-    const entries = this.#brokerPublishers?.publishable(page) ?? page;
-    if (entries.length > 0) return await this.#publishPage(entries, leasedLanes);
+    const { withdrawals, events = [] } = Object.groupBy(
+      page,
+      ({ event }) => event !== undefined && isWithdrawal(event) ? "withdrawals" : "events",
+    );
+    const pendingWithdrawals = withdrawals && this.#withdraw(withdrawals);
+    const entries = this.#brokerPublishers?.publishable(events) ?? events;
+    const pageResult = entries.length > 0 ? await this.#publishPage(entries, leasedLanes) : undefined;
+    if (pendingWithdrawals !== undefined) {
+      // Drop the page that was read ahead, because it may have these withdrawals again.
+      this.#prefetchedPage = undefined;
+      await pendingWithdrawals;
+      return pageResult ?? { state: "more" };
+    }
+    if (pageResult !== undefined) return pageResult;
     failingTopics.prune();
     // Prune only if all leases are held. Otherwise some lanes were not read, and events of an unreachable broker may
     // still be waiting there.
@@ -259,6 +291,18 @@ export class Relay implements AsyncDisposable {
     // page that was being deleted.
     const isBusy = lanes.length > (hasUnsettledPage ? leasedLanes.length : 0);
     return { state: isBusy ? "busy" : "idle", next, isQuiet };
+  }
+
+  /** Starts withdrawals, and waits briefly for them. If they take longer, their end wakes the relay. */
+  async #withdraw(entries: readonly OutboxEntry[]): Promise<void> {
+    const { system: { clock, platform } } = this.#context;
+    const pendingBatch = this.#withdrawalBatches.start(entries);
+    clock.track?.(pendingBatch);
+    await waitAtMost(clock, WITHDRAWAL_PATIENCE, pendingBatch);
+    void this.#withdrawalBatches.running?.then(() => this.wake());
+    if (entries.length >= OUTBOX_BATCH_SIZE) {
+      await new Promise<void>((resolve) => platform.endOfTurn(resolve));
+    }
   }
 
   async #readPage(
@@ -287,7 +331,8 @@ export class Relay implements AsyncDisposable {
   }
 
   get #skippedTopics(): ReadonlySet<string> {
-    return (this.#brokerPublishers ?? this.#publisher.failingTopics).skippedTopics;
+    const { skippedTopics } = this.#brokerPublishers ?? this.#publisher.failingTopics;
+    return new Set([...skippedTopics, ...this.#withdrawalBatches.skippedNames]);
   }
 
   async #publishPage(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<RoundResult> {

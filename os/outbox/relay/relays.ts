@@ -5,27 +5,17 @@
  * @module
  */
 
-import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
 import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { RelaySource } from "../outbox_store.ts";
-import type { RelayContext } from "./page_publisher.ts";
-import { Relay } from "./relay.ts";
+import { Relay, type RelayOptions } from "./relay.ts";
 
 /** The longest time for which a cron trigger publishes a backlog, in ms. Cloudflare ends a trigger after 15 minutes. */
 const MAX_CATCH_UP_TIME = 300_000;
 
-/** The dependencies of each relay. */
-export interface RelayDependencies {
-  /** The codecs that decode the stored events. */
-  readonly codecs: Codecs;
-  /** The outbox's context. */
-  readonly context: RelayContext;
-}
-
 /** Starts relays, and stops them together. */
 export class Relays implements AsyncDisposable {
-  readonly #dependencies: RelayDependencies;
+  readonly #dependencies: RelayOptions;
   readonly #relays: Relay[] = [];
   /**
    * Runs a function in the async context in which the outbox was opened. A relay may be started during a call, and must
@@ -34,7 +24,7 @@ export class Relays implements AsyncDisposable {
   readonly #runInOutboxContext: RunInContext;
   #isClosed = false;
 
-  constructor(dependencies: RelayDependencies) {
+  constructor(dependencies: RelayOptions) {
     this.#dependencies = dependencies;
     this.#runInOutboxContext = captureContext(dependencies.context.system.platform);
   }

@@ -8,7 +8,6 @@ import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/r
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, BacklogCounter } from "../outbox_store.ts";
-import { brokersWithEvents } from "./broker_ids.ts";
 import { readEvents } from "./pages.ts";
 import {
   dueTimeOfMark,
@@ -146,30 +145,6 @@ export async function makeTimerDueNow(table: SqlTable, timer: EventName, now: nu
     ],
   });
   return changedCount > 0;
-}
-
-/** Deletes a timer that has not entered its lane yet. Returns whether there was one. */
-export async function deleteTimer(table: SqlTable, timer: EventName): Promise<boolean> {
-  // Read again after each row, because a transaction may have replaced the timer meanwhile.
-  for (let wasFound = false;;) {
-    const [row] = await readTimerRows(table, { ...timer, limit: 1 });
-    if (row === undefined) return wasFound;
-    await table.recordTimerChange(timer);
-    if (await table.deleteRow(String(row.position), String(row.refused))) wasFound = true;
-  }
-}
-
-/** Deletes the due events with a topic and an id from the lanes of all brokers of the namespace. */
-export async function deleteDueEvents(table: SqlTable, { topic, id }: EventName): Promise<void> {
-  const brokers = (await brokersWithEvents(table)).filter((broker) =>
-    broker.split("#")[1] === table.namespace
-  );
-  for (const mark of brokers.map((broker) => waitingMarkOf(broker))) {
-    const query = `SELECT position FROM muon_outbox WHERE ${table.sql.mark} = $1 AND topic = $2 AND id = $3`;
-    for (const row of await table.read([query, mark, topic, id])) {
-      await table.deleteRow(String(row.position), mark);
-    }
-  }
 }
 
 /** Implements `reassign` of an outbox for the rows that have a mark. */

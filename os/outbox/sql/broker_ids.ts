@@ -51,7 +51,7 @@ export async function readBrokerIds(
  * Returns the names of the brokers that have events. It reads only one entry of the index on the mark for each broker,
  * and one for each service for which a broker's events were left.
  */
-export async function brokersWithEvents(table: SqlTable): Promise<readonly string[]> {
+async function brokersWithEvents(table: SqlTable): Promise<readonly string[]> {
   const { mark } = table.sql;
   const brokers: string[] = [];
   for (let lowerMarkBound = "left to ";;) {

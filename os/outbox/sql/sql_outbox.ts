@@ -10,13 +10,13 @@ import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
+import type { TimerEntry } from "../../../runtime/events/outboxes.ts";
 import {
   ALIAS_OVERDUE_AFTER,
   BrokerAliases,
   type BrokerIdStore,
   type OwnBroker,
 } from "../internal/broker_aliases.ts";
-import { withdrawalNameOf } from "../internal/broker_timers.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,
@@ -29,15 +29,7 @@ import {
   type RelaySource,
 } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
-import {
-  countEvents,
-  deleteDueEvents,
-  deleteTimer,
-  dueSinceOf,
-  findTimers,
-  makeTimerDueNow,
-  moveEvents,
-} from "./backlog.ts";
+import { countEvents, dueSinceOf, findTimers, makeTimerDueNow, moveEvents } from "./backlog.ts";
 import { isTimeoutError } from "./borrowed_pool.ts";
 import { readBrokerIds } from "./broker_ids.ts";
 import type { ClientTrial, TrialSubject } from "./client_trial.ts";
@@ -57,6 +49,7 @@ import {
 } from "./rows.ts";
 import { SqlSamples } from "./samples.ts";
 import { ROWS_PER_STATEMENT, type RowUpdate, type SqlExpressions, type SqlTable } from "./sql_table.ts";
+import { deleteWithdrawals, type EncodeTimer, findTimerEntries } from "./timer_rows.ts";
 import type { OutboxWriter } from "./writer.ts";
 
 /**
@@ -172,7 +165,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   abstract deleteRow(position: string, mark: string): Promise<boolean>;
   abstract pause(): Promise<void> | void;
   abstract lastChangeOf(timer: EventName): Promise<string | undefined>;
-  abstract recordTimerChange(timer: EventName): Promise<void>;
+  abstract recordTimerChange(timer: EventName, dueAt?: number): Promise<void>;
   abstract noteId(broker: string, id: string): Promise<void>;
   /**
    * Deletes the published rows, and marks the refused rows. An implementation must match each row by both position and
@@ -288,11 +281,12 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return await makeTimerDueNow(this, { topic, id }, Math.floor(this.#options.clock.wall()));
   }
 
-  /** Deletes a timer and its withdrawals, outside of the program's transactions. Returns whether there was a timer. */
-  async cancelTimer(timer: EventName): Promise<boolean> {
+  /** Returns a timer and its withdrawals, outside of the program's transactions. */
+  async findTimer(timer: EventName, encode: EncodeTimer): Promise<readonly TimerEntry[]> {
     await this.prepare();
-    await deleteDueEvents(this, withdrawalNameOf(timer));
-    return await deleteTimer(this, timer);
+    await this.#brokerAliases.update({ publishes: false });
+    const brokers = [this.#options.brokerName(), ...this.#brokerAliases.names];
+    return await findTimerEntries(this, timer, { brokers, encode });
   }
 
   async reassign(from: string, to: string): Promise<number> {
@@ -300,6 +294,8 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     while (from === ANY_BROKER && await this.markUnmarkedRows(IS_UNMARKED) === ROWS_PER_STATEMENT) {
       await this.pause();
     }
+    // Withdraw nothing at the new broker, where `publish` may have set a later timer.
+    if (from !== to) await deleteWithdrawals(this, from);
     return await moveEvents(this, { from, to });
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { EventName } from "../outbox_entries.ts";
-import type { Row, Statement } from "./rows.ts";
+import type { EventColumns, Row, Statement } from "./rows.ts";
 
 /** The maximum number of rows that one statement changes or counts. */
 export const ROWS_PER_STATEMENT = 1_000;
@@ -60,6 +60,8 @@ export interface SqlExpressions {
    * it only once.
    */
   keyIn(table: string): string;
+  /** Returns the assignments of an `UPDATE` that set the columns `key` and `body`. `parameter` is as for `isOneOf`. */
+  setKeyAndBody(content: Pick<EventColumns, "key" | "body">, parameter: (value: unknown) => string): string;
   /** Returns the expression to write after `LIMIT` in a query that reads the first rows of an index. */
   limit(count: number): string;
   /**
@@ -91,8 +93,10 @@ export interface SqlTable {
   /**
    * Records that muon has changed a timer. This changes the result of `lastChangeOf`, so that no relay mistakes the
    * timer for lost.
+   *
+   * @param dueAt The timer's new due time, in ms since the epoch. @default {it is not postponed}
    */
-  recordTimerChange(timer: EventName): Promise<void>;
+  recordTimerChange(timer: EventName, dueAt?: number): Promise<void>;
 }
 
 /** Returns the statement for {@link SqlTable.updatePage} in PostgreSQL and SQLite. It returns the changed rows. */

@@ -82,7 +82,7 @@ export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDrive
       },
       cancel: (topic, id, occurrence) => Promise.resolve(schedule.cancel(topic, id, occurrence)),
       list: () => Promise.resolve(schedule.states),
-      findScheduled: (query) => soonestOf(schedule.messages(), query),
+      findScheduled: (query) => soonestOf(schedule.messages(query), query),
       deliverNow: (topic, id) => Promise.resolve(schedule.deliverNow(topic, id, clock)),
     },
     inboxRouteOf(topic, { queue, from, isDurable }) {

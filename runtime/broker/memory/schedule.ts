@@ -7,7 +7,7 @@
 import { type Clock, MAX_DELAY, type Timer } from "../../base/system/clock.ts";
 import type { Message, ScheduledState } from "../broker.ts";
 import { OCCURRENCE_HEADER } from "../internal/event_identity.ts";
-import type { ScheduledMessage } from "../internal/scheduled.ts";
+import type { ScheduledMessage, ScheduledQuery } from "../internal/scheduled.ts";
 
 /** Delay before a due message is published again after all subscribers were full, in ms. */
 const FULL_RETRY_DELAY = 100;
@@ -85,8 +85,13 @@ export class MemorySchedule {
     return entry !== undefined;
   }
 
-  /** Returns the messages of all topics. */
-  *messages(): Generator<ScheduledMessage, void> {
+  /** Returns the messages of all topics, or with both a topic and an id, only that message. */
+  *messages({ topic, id }: Omit<ScheduledQuery, "limit"> = {}): Generator<ScheduledMessage, void> {
+    if (topic !== undefined && id !== undefined) {
+      const entry = this.#entriesByTopic.get(topic)?.get(id);
+      if (entry !== undefined) yield { topic, message: entry.message, at: entry.at };
+      return;
+    }
     for (const messages of this.#entriesByTopic.values()) {
       for (const { topic, message, at } of messages.values()) yield { topic, message, at };
     }

@@ -52,6 +52,7 @@ import {
   type PublishOptionsWithParent,
 } from "./prepared_event.ts";
 import { withOwnHeaders } from "./record_options.ts";
+import { cancelTimer, setTimer } from "./timers.ts";
 
 /** Options of {@link Publisher}. */
 export interface PublisherOptions {
@@ -272,8 +273,7 @@ export class Publisher {
   }
 
   /**
-   * Deletes an event that is not due yet, in the broker and in the outboxes, and returns whether there was one. A
-   * failure counts only if the event was not found elsewhere.
+   * Deletes an event that is not due yet, in the broker and in the outboxes, and returns whether there was one.
    *
    * @throws {TypeError} If the topic or the id is invalid.
    * @throws {MuonError} `unimplemented`, if neither the broker nor an outbox keeps events for later.
@@ -284,18 +284,12 @@ export class Publisher {
     checkEventId(id, "The id of an event");
     refuseRepeatedEffect(`cancel an event on ${name}`);
     const broker = brokerOf(this.#options.broker, name);
-    const inOutboxes = (await this.#options.outboxes?.())?.cancel(name, id) ?? [];
-    const inBroker = broker.cancel?.(name, id) ?? Promise.reject(this.#noSchedule(name));
-    const results = await Promise.allSettled([inBroker, ...inOutboxes]);
-    if (results.some((result) => result.status === "fulfilled" && result.value)) return true;
-    const hasOutbox = results.slice(1).some((result) =>
-      result.status === "rejected" || result.value === false
-    );
-    for (const result of results) {
-      if (result.status === "fulfilled") continue;
-      if (!hasOutbox || MuonError.from(result.reason).status !== "unimplemented") throw result.reason;
-    }
-    return false;
+    const wasFound = await cancelTimer({ topic: name, id }, {
+      broker,
+      outboxes: await this.#options.outboxes?.(),
+    });
+    if (wasFound === undefined) throw this.#noSchedule(name);
+    return wasFound;
   }
 
   /** Refuses an event that cannot be sent here and now, and fixes its identity and its time. */
@@ -372,24 +366,21 @@ export class Publisher {
       await broker.learnAbilities();
       checkGuarantees(broker, name, options);
     }
-    if (at !== undefined) await this.#checkElsewhere(name, provenance);
-    // A topic and an id name one timer, so this one replaces that of a write. The order matters: an outbox that still
-    // has such a timer deletes the broker's.
-    if (at !== undefined && options.id !== undefined && !isSystemTopic(name)) {
-      await Promise.all((await this.#options.outboxes?.())?.cancel(name, id) ?? []);
+    if (at !== undefined) {
+      await this.#checkElsewhere(name, provenance);
+      // Only a timer whose id the program has chosen can have a namesake in an outbox.
+      const outboxes = options.id === undefined || isSystemTopic(name)
+        ? undefined
+        : await this.#options.outboxes?.();
+      return await setTimer({ topic: name, at, message }, { broker, outboxes, signal, delay: options.delay });
     }
+    const { isRelayed, inSequence, deduplicationId } = provenance;
     const receipt = await broker.publish(
       name,
       message,
-      at !== undefined
-        ? { signal, at, delay: options.delay }
-        : provenance.isRelayed
-        ? { signal, inSequence: provenance.inSequence, deduplicationId: provenance.deduplicationId }
-        : { signal },
+      isRelayed ? { signal, inSequence, deduplicationId } : { signal },
     );
-    if (at === undefined && !isExternal && this.#options.findElsewhere) {
-      await this.#checkElsewhere(name, provenance, receipt);
-    }
+    if (!isExternal && this.#options.findElsewhere) await this.#checkElsewhere(name, provenance, receipt);
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

@@ -43,7 +43,7 @@ async function startTwo(create: CreateStorage, seed = 1) {
     Object.assign(world.hooks as object, { get: step, list: step, commit: step });
   }
   const isEmpty = async () => (await processes[0]!.state()).lanes.every(({ waiting }) => waiting === 0);
-  return { ...world, processes, stored, stalls: hooks, isEmpty, random: system.random };
+  return { ...world, processes, broker, stored, stalls: hooks, isEmpty, random: system.random };
 }
 
 /** Adds the tests for one kind of storage. */
@@ -80,8 +80,8 @@ export function copyTests(create: CreateStorage): void {
     const [slow, other] = world.processes;
     const { promise: arrival, resolve: arrive } = Promise.withResolvers<void>();
     let isOnItsWay = false;
-    const publish = slow!.mesh.broker.publish;
-    slow!.mesh.broker.publish = async (...args) => {
+    const publish = world.broker.publish;
+    world.broker.publish = async (...args) => {
       if (!isOnItsWay) await (isOnItsWay = true, arrival);
       return await publish(...args);
     };
@@ -102,7 +102,7 @@ export function copyTests(create: CreateStorage): void {
       // A process draws other random numbers after a restore.
       for (let count = 1; count < seed; count++) await (await world.process("a")).stop();
       const shop = await world.process("a");
-      shop.mesh.broker.publish = (_, { id }, options) => {
+      shop.broker.publish = (_, { id }, options) => {
         ids.push(options?.deduplicationId);
         return Promise.resolve({ id, accepted: 1 });
       };

@@ -7,12 +7,14 @@ import { DURABLE_BROKER_KEY } from "../../../runtime/events/internal/other_broke
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { copyTests } from "./copy_suite.ts";
+import { timerFaultTests } from "./timer_faults_suite.ts";
 import { timerTests } from "./timer_suite.ts";
 import { type CreateStorage, DAY, down, numbers, start, UNHEARD } from "./world.ts";
 
 /** Adds the tests for one kind of storage. */
 export function relayTests(create: CreateStorage): void {
   timerTests(create);
+  timerFaultTests(create);
   copyTests(create);
 
   test("an event that is too large, or cannot be read, harms only itself", async () => {

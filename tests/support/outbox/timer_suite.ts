@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
-import { type CreateStorage, DAY, down, start } from "./world.ts";
+import { type CreateStorage, DAY, down, numbers, start, type Storage } from "./world.ts";
 
 const TIMER = { id: "visit", delay: 100 * DAY };
 
 /** Two processes that share an outbox, and a broker that holds timers. */
-async function startTwo(create: CreateStorage) {
+export async function startTwo<S extends Storage>(create: CreateStorage<S>) {
   const world = await start(create);
   const inBroker = new Map<string, Message>();
   const hooks: { beforeFind?(): unknown; beforeCancel?(): unknown } = {};
@@ -64,7 +64,12 @@ async function startTwo(create: CreateStorage) {
       JSON.parse(text(body))
     );
   }
-  return { ...world, shop: shop!, desk: desk!, processes, broker, hooks, published, timers };
+  /** Lets time pass until a call has ended. */
+  async function finish(call: Promise<unknown>): Promise<void> {
+    let hasEnded = false;
+    await Promise.all([call.finally(() => hasEnded = true), world.until(() => hasEnded, 10)]);
+  }
+  return { ...world, finish, shop: shop!, desk: desk!, processes, broker, hooks, published, timers };
 }
 
 /** Adds the tests for one kind of storage. */
@@ -139,6 +144,70 @@ export function timerTests(create: CreateStorage): void {
     assert.deepEqual(await world.timers(), ["new"]);
   });
 
+  test("a cancellation during an outage of the broker fails, and leaves the write's timer and withdrawal", async () => {
+    await using world = await startTwo(create);
+    await world.shop.publish("old");
+    const { cancel } = world.broker;
+    world.broker.cancel = () => Promise.reject(down());
+    await world.desk.write("new");
+    await assert.rejects(world.desk.cancelEvent(), { status: "unavailable" });
+    world.broker.cancel = cancel!;
+    await world.clock.advance(6_000);
+    assert.deepEqual(await world.timers(), ["new"]);
+  });
+
+  test("publish replaces a write's timer in its outbox, and it reaches the broker as publish has made it", async () => {
+    await using world = await startTwo(create);
+    const sent: Message[] = [];
+    await world.desk.write("old");
+    world.broker.publish = (
+      _,
+      message,
+    ) => (sent.push(message), Promise.resolve({ id: message.id, accepted: 1 }));
+    const options = { id: TIMER.id, key: "ann", metadata: { tenant: "a" }, contentType: "application/cbor" };
+    await world.processes[0]!.mesh.publish("a", "new", { ...options, delay: 3_000 });
+    await world.until(() => sent.length > 0, 500);
+    await world.processes[0]!.mesh.publish("a", "new", { ...options, delay: 3_000 });
+    const [relayed, direct] = sent.map(({ id, key, body, header }) => (
+      { id, key, body: [...body], names: Object.keys(header).sort(), type: header["Content-Type"] }
+    ));
+    assert.deepEqual(relayed, direct);
+  });
+
+  for (
+    const [fault, beforeFind] of Object.entries({
+      hangs: () => new Promise(() => {}),
+      fails: () => Promise.reject(down()),
+    })
+  ) {
+    test(`no event waits for a withdrawal that ${fault}, and only the first write does`, async () => {
+      await using world = await startTwo(create);
+      const { write } = world.processes[0]!;
+      world.hooks.beforeFind = beforeFind;
+      await world.finish(write("a", "timer", TIMER));
+      for (const id of numbers(120)) await write("a", "timer", { ...TIMER, id });
+      const writtenAt = world.clock.now();
+      await write("a", "event");
+      await world.until(() => world.published.length === 1, 10);
+      if (world.pause === undefined) assert.ok(world.clock.now() - writtenAt < 500);
+      assert.deepEqual(world.published, ["a"]);
+      await world.until(() => world.logged(/may still have timers/) > 0, 500);
+      delete world.hooks.beforeFind;
+    });
+  }
+
+  test("a slow publish gives way to a write that has come meanwhile", async () => {
+    await using world = await startTwo(create);
+    const { publish } = world.broker;
+    world.broker.publish = async (...args) => {
+      await world.desk.write("write");
+      await world.timers();
+      return await publish(...args);
+    };
+    await world.shop.publish("publish");
+    assert.deepEqual(await world.timers(), ["write"]);
+  });
+
   for (const moment of ["beforeFind", "beforeCancel"] as const) {
     test(`a slow relay deletes no timer that was published after the write: ${moment}`, async () => {
       await using world = await startTwo(create);
@@ -146,8 +215,10 @@ export function timerTests(create: CreateStorage): void {
       const { promise, resolve } = Promise.withResolvers<void>();
       let isWaiting = false;
       world.hooks[moment] = () => (isWaiting = true, promise);
-      await world.desk.write("old");
+      await world.finish(world.desk.write("old"));
       await world.until(() => isWaiting, 10);
+      delete world.hooks[moment];
+      await world.shop.cancelEvent();
       await world.shop.publish("new");
       resolve();
       assert.deepEqual(await world.timers(), ["new"]);

@@ -133,6 +133,7 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
     await open(mesh);
     return {
       ...records,
+      broker,
       mesh,
       state: async () => (await mesh.use(outboxes).states())[0]!,
       later: () => mesh.use(outboxes).keepers[0]!.messages as ScheduledMessages,

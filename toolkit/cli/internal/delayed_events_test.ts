@@ -53,6 +53,7 @@ test("muon events finds events for later in the broker and in outboxes, and deli
   assert.deepEqual(got, ["ada"]);
 
   assert.deepEqual(await find("--id 7"), ["overdue 7 broker"]);
+  await service.cancelEvent(ended, "8");
   await service.publish(ended, "from the broker", { id: "8", delay: HOUR });
   assert.deepEqual(await find("--id 8"), ["ended 8 broker"]);
   await muon("--now 8");

@@ -5,8 +5,9 @@
  */
 
 import type { JsMsg } from "@nats-io/jetstream";
-import { RefusedMessage, type ScheduledState } from "../../../../runtime/broker/broker.ts";
+import { type Message, RefusedMessage, type ScheduledState } from "../../../../runtime/broker/broker.ts";
 import {
+  OCCURRENCE_HEADER,
   retryDelay,
   type ScheduledMessage,
   type ScheduledQuery,
@@ -150,6 +151,11 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     return dueAt === DUE_NOW ? undefined : { at: dueAt, data, seq: storedMessage.seq };
   }
 
+  async function subjectsMatching(filter: string): Promise<string[]> {
+    const { state } = await jetstream.manager.streams.info(delayedStream.name, { subjects_filter: filter });
+    return Object.keys(state.subjects ?? {});
+  }
+
   /**
    * Yields the delayed events that match a query. It must read every matching event, because the stream is not ordered
    * by due time.
@@ -157,18 +163,16 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   async function* findMatchingEvents({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const filter = [topic, id].map((part) => part === undefined ? "*" : encodeJetStreamName(part) || "=")
       .join(".");
-    const { state } = await jetstream.manager.streams.info(delayedStream.name, {
-      subjects_filter: delayedStream.prefix + filter,
-    });
-    const subjects = Object.keys(state.subjects ?? {});
+    const subjects = topic !== undefined && id !== undefined
+      ? encodeJetStreamName(id).length > MAX_ID_LENGTH ? [] : [delayedStream.prefix + filter]
+      : await subjectsMatching(delayedStream.prefix + filter);
     const sizeEstimator = new PullSizeEstimator();
     while (subjects.length > 0) {
       const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizeEstimator.count));
       for (const [index, storedMessage] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
         if (storedMessage === undefined) continue;
         sizeEstimator.recordMessageSize(storedMessage.data.length);
-        const { message } = readStored({ subject: "", data: storedMessage.data, headers: undefined }, "");
-        yield { topic: topicOf(batch[index]!), at: storedMessage.at, message };
+        yield { topic: topicOf(batch[index]!), at: storedMessage.at, message: messageOf(storedMessage) };
       }
     }
   }
@@ -194,11 +198,12 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       }
     },
 
-    async cancel(topic, id) {
+    async cancel(topic, id, occurrence) {
       if (encodeJetStreamName(id).length > MAX_ID_LENGTH) return false;
       try {
         const storedMessage = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
         return storedMessage !== undefined &&
+          (occurrence === undefined || messageOf(storedMessage).header[OCCURRENCE_HEADER] === occurrence) &&
           await jetstream.manager.streams.deleteMessage(delayedStream.name, storedMessage.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
@@ -314,4 +319,8 @@ function encodeWithDueTime(dueAt: number, event: Uint8Array): Uint8Array {
 function decodeWithDueTime(bytes: Uint8Array): { readonly at: number; readonly data: Uint8Array } {
   const lineEnd = bytes.indexOf(10);
   return { at: Number(text(bytes.subarray(0, lineEnd))), data: bytes.subarray(lineEnd + 1) };
+}
+
+function messageOf({ data }: { readonly data: Uint8Array }): Message {
+  return readStored({ subject: "", data, headers: undefined }, "").message;
 }
