@@ -227,9 +227,9 @@ export class Store {
 
   /** Lets `ctx.cancelEvent` and `ctx.publish` find the timers of this store. A bucket or table calls this, because its writes may set timers. */
   offerTimers(): void {
-    this.#timersRegistration ??= this.#context.use(outboxes).addTimers(async (topic, id) => {
+    this.#timersRegistration ??= this.#context.use(outboxes).addTimers(async (topic, id, options) => {
       const entries = await this.use(async (kv) =>
-        kv.can.steps > 1 ? await this.#outbox.findTimer({ topic, id }) : undefined
+        kv.can.steps > 1 ? await this.#outbox.findTimer({ topic, id }, options) : undefined
       );
       return entries?.map((entry) => ({
         delete: () => this.use(entry.delete),

@@ -5,6 +5,7 @@
  */
 
 import { PAGE_BYTES, type ScheduledMessage, type ScheduledQuery } from "../../runtime/broker/rules.ts";
+import type { FindTimerOptions } from "../../runtime/events/outboxes.ts";
 import { ANY_BROKER } from "../../runtime/base/model/event.ts";
 import { SLOW_POLL_INTERVAL } from "../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
@@ -384,8 +385,8 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   /** Returns a timer that is not due yet, once for each address of a broker under which it is stored. */
-  findTimer(broker: string, name: EventName): Promise<readonly StoredTimer[]> {
-    return this.#timers.findByName(broker, name);
+  findTimer(broker: string, name: EventName, options?: FindTimerOptions): Promise<readonly StoredTimer[]> {
+    return this.#timers.findByName(broker, name, options);
   }
 
   findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {

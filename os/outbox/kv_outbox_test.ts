@@ -151,7 +151,7 @@ test("an idle relay reads its lane each second, and the events for later every 5
   await using world = await start(inKv);
   const shop = await world.process("a");
   await shop.write("a", "later", { delay: DAY });
-  await world.clock.advance(0);
+  await world.clock.advance(500);
   const lists = [];
   world.hooks.list = (prefix) => lists.push(prefix);
   await world.clock.advance(5_000);

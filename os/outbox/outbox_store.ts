@@ -92,6 +92,12 @@ export interface TargetService {
   readonly broker: string;
 }
 
+/** Options of {@link RelaySource.look}. */
+export interface LookOptions {
+  /** Whether a lane may count as empty if it has only rows that withdraw timers. @default {false} */
+  readonly skipsWithdrawals?: boolean;
+}
+
 /** The result of {@link RelaySource.look}. */
 export interface OutboxPollResult {
   /** The lanes that have events for the broker. */
@@ -174,7 +180,7 @@ export interface RelaySource {
   /** Creates the tables. Does nothing if they exist. */
   prepare(): Promise<void>;
   /** Polls the outbox: moves a batch of the broker's due timers into its lane, and returns the lanes that have events. */
-  look(broker: string): Promise<OutboxPollResult>;
+  look(broker: string, options?: LookOptions): Promise<OutboxPollResult>;
   /** Takes or renews the lease of a lane, for at least `ms`. Returns `false` if another process holds the lease. */
   lease(lane: string, ms: number): Promise<boolean>;
   /** Releases the lease of a lane. */

@@ -11,7 +11,12 @@ import { ANY_BROKER, NO_BROKER } from "../../runtime/base/model/event.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { type Outboxes, outboxes, type TimerEntry } from "../../runtime/events/outboxes.ts";
+import {
+  type FindTimerOptions,
+  type Outboxes,
+  outboxes,
+  type TimerEntry,
+} from "../../runtime/events/outboxes.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
@@ -38,6 +43,9 @@ import { SingleEventOutbox } from "./internal/single_event_outbox.ts";
 
 /** How often a process without a relay checks for events that a dead process has left behind, in ms. */
 const ORPHAN_POLL_INTERVAL = 2_000;
+
+/** The delay beyond which a timer may wait for others, so that the relay indexes them together, in ms. */
+const DISTANT_TIMER_DELAY = 60_000;
 
 /** How long an event of a process without a broker waits for a process that has one, in ms. */
 const WAIT_FOR_ANY_BROKER = 7 * 86_400_000;
@@ -167,14 +175,17 @@ export class StoreOutbox implements AsyncDisposable {
     const pendingWithdrawal = isWithdrawal(event)
       ? this.#withdrawals.tryAfterWrite(entry, this.#kvOutbox, timeLeft / 2)
       : undefined;
-    this.#wakeRelay(step, revision);
+    this.#wakeRelay(step, revision, event.at);
     return pendingWithdrawal;
   }
 
-  #wakeRelay({ key, value }: KvStep, revision: number): void {
+  #wakeRelay({ key, value }: KvStep, revision: number, dueAt = -Infinity): void {
     this.#kvOutbox.recordWrite();
-    if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
+    if (this.#directPublishStore === undefined) {
+      const isDistant = dueAt - context.system.clock.wall() > DISTANT_TIMER_DELAY;
+      return isDistant ? this.#runInOutboxContext(() => this.#relay?.wakeSoon()) : this.#relay?.wake();
+    }
     const singleEventOutbox = new SingleEventOutbox(
       this.#directPublishStore,
       { key, value: value!, revision },
@@ -193,13 +204,15 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   /** Returns the entries of a timer that is not due yet. */
-  async findTimer(name: EventName): Promise<readonly Required<TimerEntry>[]> {
-    return (await this.#kvOutbox.findTimer(this.#context.brokerName(), name)).map(({ remove, replace }) => ({
+  async findTimer(name: EventName, options?: FindTimerOptions): Promise<readonly Required<TimerEntry>[]> {
+    return (await this.#kvOutbox.findTimer(this.#context.brokerName(), name, options)).map((
+      { remove, replace },
+    ) => ({
       delete: async () => await remove() !== undefined,
       replace: async (timer) => {
         const step = this.#kvStepFor(waitingTimerOf(timer, this.#context), undefined);
         const revision = await replace(step);
-        if (revision !== undefined) this.#wakeRelay(step, revision);
+        if (revision !== undefined) this.#wakeRelay(step, revision, timer.at);
         return revision !== undefined;
       },
     }));

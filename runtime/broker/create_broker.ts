@@ -299,7 +299,7 @@ class DriverBroker implements Broker {
       return await this.#driver.publish(topic, message, { signal });
     }
     await schedule.add(topic, message, { at: Math.ceil(at), delay: delay && Math.ceil(delay), signal });
-    this.#scheduler?.wake();
+    this.#scheduler?.expect(at);
     return 1;
   }
 

@@ -13,7 +13,7 @@ import type { Timer } from "../base/system/clock.ts";
 import type { DelayedEventSource } from "./internal/delayed_events.ts";
 import type { FindTimer } from "./internal/timers.ts";
 
-export { type TimerEntry, withdrawInBroker } from "./internal/timers.ts";
+export { type FindTimerOptions, type TimerEntry, withdrawInBroker } from "./internal/timers.ts";
 
 /**
  * When to check for events that no process publishes, in ms: `first` is the delay after the first outbox was opened,
@@ -74,8 +74,8 @@ export class Outboxes implements Disposable {
   }
 
   /** Returns the entries of a timer in all outboxes, or `undefined` if none of them can hold timers. */
-  async findTimer(topic: string, id: string): ReturnType<FindTimer> {
-    const results = await Promise.all(Array.from(this.#timerFinders, (find) => find(topic, id)));
+  async findTimer(...args: Parameters<FindTimer>): ReturnType<FindTimer> {
+    const results = await Promise.all(Array.from(this.#timerFinders, (find) => find(...args)));
     return results.some(Boolean) ? results.flatMap((entries) => entries ?? []) : undefined;
   }
 

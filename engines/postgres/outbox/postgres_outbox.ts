@@ -40,6 +40,7 @@ import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type Backlog,
   type BatchOutcome,
+  type LookOptions,
   OUTBOX_BATCH_SIZE,
   type OutboxPollResult,
 } from "../../../os/outbox/outbox_store.ts";
@@ -195,8 +196,8 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return this.#writeCheck.run();
   }
 
-  override async look(broker: string): Promise<OutboxPollResult> {
-    const pollResult = await super.look(broker);
+  override async look(broker: string, options?: LookOptions): Promise<OutboxPollResult> {
+    const pollResult = await super.look(broker, options);
     const now = this.#options.clock.now();
     if (pollResult.lanes.length > 0) this.#lastEventAt = now;
     return { ...pollResult, isQuiet: now - this.#lastEventAt >= QUIET_AFTER };

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
 import { sleep } from "../../../runtime/base/system/clock.ts";
-import { inKv } from "../../../tests/support/outbox/storages.ts";
+import { inKv, inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { startTwo } from "../../../tests/support/outbox/timer_suite.ts";
-import { DAY } from "../../../tests/support/outbox/world.ts";
+import { DAY, numbers } from "../../../tests/support/outbox/world.ts";
 import { event, kv, transaction } from "../../mod.ts";
 
 const visits = kv("visits", z.number());
@@ -34,3 +34,35 @@ for (const [name, write] of Object.entries(writes)) {
     assert.deepEqual(results, [[0, 3], [1, 10]]);
   });
 }
+
+/** Sets 100 timers within a second. */
+async function setSteadily({ processes: [shop], clock }) {
+  for (const id of numbers(100)) {
+    await shop.write("a", "timer", { id, delay: DAY });
+    await clock.advance(10);
+  }
+}
+
+test("a store's relay indexes a steady flow of distant timers in a few rounds", async () => {
+  await using world = await startTwo(inKv);
+  const roundTimes = new Set();
+  const { hooks } = world.storage;
+  hooks.commit = (steps) =>
+    steps.some(({ key }) => key.startsWith("muon.outbox.due/")) && roundTimes.add(world.clock.now());
+  await setSteadily(world);
+  await world.clock.advance(250);
+  assert.equal(world.keys("muon.outbox.due/").length, 100);
+  assert.ok(roundTimes.size <= 10, `${roundTimes.size} rounds`);
+});
+
+test("a steady flow of SQL transactions withdraws in a few rounds, and the last when its outbox closes", async () => {
+  await using world = await startTwo(inSqlite);
+  await world.processes[1].stop();
+  const lookupTimes = [];
+  world.hooks.beforeFind = () => lookupTimes.push(world.clock.now());
+  await setSteadily(world);
+  await world.processes[0].write("a", "timer", { id: "last", delay: DAY });
+  await world.finish(world.processes[0].stop());
+  assert.equal(lookupTimes.length, 101);
+  assert.ok(new Set(lookupTimes).size <= 10, `${new Set(lookupTimes).size} rounds`);
+});

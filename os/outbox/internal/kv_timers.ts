@@ -14,6 +14,7 @@ import {
   type ScheduledQuery,
   soonestOf,
 } from "../../../runtime/broker/rules.ts";
+import type { FindTimerOptions } from "../../../runtime/events/outboxes.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import type { Kv, KvEntry, KvStep } from "../../store/kv.ts";
@@ -156,8 +157,20 @@ export class KvTimers {
   }
 
   /** Returns a timer that is not due yet, once for each address of a broker under which it is stored. */
-  async findByName(ownBroker: string, name: EventName): Promise<readonly StoredTimer[]> {
+  async findByName(
+    ownBroker: string,
+    name: EventName,
+    options?: FindTimerOptions,
+  ): Promise<readonly StoredTimer[]> {
     const kv = await this.#openKv();
+    if (options?.isRepeated) {
+      // The first search has updated the aliases. Request all keys at once, so that the store can read them together.
+      const keys = [ownBroker, ...this.#brokerAliases.names].map((address) => eventKeysOf(address, name));
+      const entries = await Promise.all(
+        keys.flatMap(({ unseen, later }) => [unseen, later].map((key) => kv.get(key, { poll: true }))),
+      );
+      if (!entries.some(Boolean)) return [];
+    }
     const timers: StoredTimer[] = [];
     for (const address of (await this.#brokerAddressesOf(ownBroker)).toReversed()) {
       const { deletion } = await readTimerEntries(kv, address, name);

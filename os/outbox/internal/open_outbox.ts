@@ -14,6 +14,7 @@ import type { EventName } from "../outbox_entries.ts";
 import type {
   Backlog,
   BatchOutcome,
+  LookOptions,
   OutboxEntry,
   OutboxPollResult,
   OutboxStore,
@@ -112,8 +113,8 @@ class DeferredOutbox implements TransactionalOutbox {
     await (await this.#getOutbox()).prepare();
   }
 
-  async look(broker: string): Promise<OutboxPollResult> {
-    return await (await this.#getOutbox()).look(broker);
+  async look(broker: string, options?: LookOptions): Promise<OutboxPollResult> {
+    return await (await this.#getOutbox()).look(broker, options);
   }
 
   async lease(lane: string, ms: number): Promise<boolean> {

@@ -7,7 +7,7 @@
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { processOf } from "../../../runtime/mesh/process.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
-import { sleepUntilPoll, waitAtMost } from "../../../runtime/base/system/clock.ts";
+import { sleepUntilPoll, type Timer, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { isWithdrawal, Withdrawals } from "../internal/broker_timers.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
@@ -40,6 +40,8 @@ const MAX_PAGE_GROWTH = 4;
 /** How long a relay keeps starting further events after the outbox has begun to close, in ms. */
 const CLOSE_GRACE_PERIOD = 2_000;
 
+/** The delay of {@link Relay.wakeSoon}, in ms. */
+const LAZY_WAKE_DELAY = 250;
 /** How long a round waits for its withdrawals, in ms. They go on afterwards, but that costs the relay further rounds. */
 const WITHDRAWAL_PATIENCE = 50;
 
@@ -81,6 +83,7 @@ export class Relay implements AsyncDisposable {
   readonly #caughtUpResolvers = Promise.withResolvers<void>();
   readonly #runningLoop: Promise<void>;
   #interruptSleep: (() => void) | undefined;
+  #wakeTimer: Timer | undefined;
   #wasWoken = false;
   /** When a closing relay must stop, on the monotonic clock. */
   #closeDeadline = Infinity;
@@ -135,6 +138,14 @@ export class Relay implements AsyncDisposable {
     this.#interruptSleep?.();
   }
 
+  /** Makes the relay poll the outbox soon, once for all calls until then. */
+  wakeSoon(): void {
+    this.#wakeTimer ??= this.#context.system.clock.after(LAZY_WAKE_DELAY, () => {
+      this.#wakeTimer = undefined;
+      this.wake();
+    });
+  }
+
   /** Publishes the remaining events, and stops. After 2 seconds, no further event is started. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closeDeadline = Math.min(
@@ -142,6 +153,7 @@ export class Relay implements AsyncDisposable {
       this.#context.system.clock.now() + CLOSE_GRACE_PERIOD,
     );
     this.#closeController.abort();
+    this.#wakeTimer?.cancel();
     this.#brokerPublishers?.endPauses();
     this.wake();
     await this.#runningLoop;
@@ -244,7 +256,7 @@ export class Relay implements AsyncDisposable {
 
   async #runRound(): Promise<RoundResult> {
     const store = this.#store;
-    const { brokerName } = this.#context;
+    const { brokerName, system: { clock } } = this.#context;
     const { failingTopics } = this.#publisher;
     const prefetchedPage = this.#prefetchedPage;
     this.#prefetchedPage = undefined;
@@ -254,7 +266,9 @@ export class Relay implements AsyncDisposable {
       await this.#brokerPublishers.update((outcome) => store.settle(outcome));
     }
     const hasUnsettledPage = this.#unsettledOutcome !== undefined;
-    const pendingPoll = store.look(brokerName());
+    const gatheringTime = this.#withdrawalBatches.gathersUntil - clock.now();
+    const skipsWithdrawals = gatheringTime > 0 && !this.#closeController.signal.aborted;
+    const pendingPoll = store.look(brokerName(), { skipsWithdrawals });
     // Settle the last page concurrently with the poll. In a busy pool, both statements then wait for their connections
     // at the same time.
     if (hasUnsettledPage) await Promise.all([this.#settleLastPage(), pendingPoll.catch(() => {})]);
@@ -277,7 +291,13 @@ export class Relay implements AsyncDisposable {
       // Drop the page that was read ahead, because it may have these withdrawals again.
       this.#prefetchedPage = undefined;
       await pendingWithdrawals;
-      return pageResult ?? { state: "more" };
+      const mayHaveMore = hasMoreDue || page.length >= OUTBOX_BATCH_SIZE / 2 || page.at(-1)!.endsPage;
+      if (pageResult || mayHaveMore || this.#closeController.signal.aborted) {
+        return pageResult ?? { state: "more" };
+      }
+      // Let further withdrawals gather, or a steady flow of timers would cost a round for each.
+      const dueTimes = page.map(({ event }) => event!.at ?? Infinity);
+      return { state: "idle", next: Math.min(next, clock.wall() + LAZY_WAKE_DELAY, ...dueTimes), isQuiet };
     }
     if (pageResult !== undefined) return pageResult;
     failingTopics.prune();
@@ -290,7 +310,8 @@ export class Relay implements AsyncDisposable {
     // After a concurrent settle, the lanes that this relay holds do not count as busy. The poll may only have seen the
     // page that was being deleted.
     const isBusy = lanes.length > (hasUnsettledPage ? leasedLanes.length : 0);
-    return { state: isBusy ? "busy" : "idle", next, isQuiet };
+    const nextLookAt = skipsWithdrawals ? Math.min(next, clock.wall() + gatheringTime) : next;
+    return { state: isBusy ? "busy" : "idle", next: nextLookAt, isQuiet };
   }
 
   /** Starts withdrawals, and waits briefly for them. If they take longer, their end wakes the relay. */

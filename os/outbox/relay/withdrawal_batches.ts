@@ -9,11 +9,14 @@ import { abortAfter } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { skipNameOf, WITHDRAWAL_TOPIC, type Withdrawals } from "../internal/broker_timers.ts";
-import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
+import { OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { RELAY_RETRY_PAUSE } from "./failing_topics.ts";
 import type { RelayContext } from "./page_publisher.ts";
 import { isPermanentError, PUBLISH_TIMEOUT } from "./publications.ts";
 import type { StallDetector } from "./stall.ts";
+
+/** How long a relay lets the withdrawals of SQL transactions gather after a small batch, in ms. A batch costs several statements. */
+const GATHERING_TIME = 250;
 
 /** What a {@link WithdrawalBatches} needs. */
 export interface WithdrawalBatchesDependencies {
@@ -31,6 +34,8 @@ export interface WithdrawalBatchesDependencies {
 export class WithdrawalBatches {
   /** Resolves when the current batch has ended; `undefined` if none is running. It never rejects. */
   running: Promise<void> | undefined;
+  /** Until when the relay need not look for rows that are withdrawals, on the monotonic clock. */
+  gathersUntil = -Infinity;
   readonly #dependencies: WithdrawalBatchesDependencies;
   /** For each result of {@link skipNameOf}: its failures in a row, and the end of its pause on the monotonic clock. */
   readonly #pauses = new Map<string, { readonly failureCount: number; readonly until: number }>();
@@ -63,6 +68,9 @@ export class WithdrawalBatches {
         })
       ),
     );
+    if (entries.length < OUTBOX_BATCH_SIZE / 2 && entries[0]!.event!.topic === WITHDRAWAL_TOPIC) {
+      this.gathersUntil = clock.now() + GATHERING_TIME;
+    }
     const doneEntries = entries.filter((entry) => !failures.has(entry));
     try {
       await store.settle({

@@ -5,6 +5,8 @@
  */
 
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
+import { WITHDRAWAL_TOPIC } from "../internal/broker_timers.ts";
+import type { LookOptions } from "../outbox_store.ts";
 import type { LaneHead } from "./lane_finder.ts";
 import {
   COMMON_LANE,
@@ -17,7 +19,7 @@ import {
 import type { SqlTable } from "./sql_table.ts";
 
 /** Describes the process for which an {@link OutboxOverview} is read. */
-export interface OverviewQuery {
+export interface OverviewQuery extends LookOptions {
   /** The name of the process's broker. */
   readonly broker: string;
   /** The SQL condition for the rows without a mark (`refused IS NULL`) that this process may take over and publish. */
@@ -43,7 +45,7 @@ export interface OutboxOverview {
 /** Reads the overview. Each of its fields needs only one entry of the index on the mark (the column `refused`). */
 export async function readOverview(
   table: SqlTable,
-  { broker, adoptable, services }: OverviewQuery,
+  { broker, adoptable, services, skipsWithdrawals }: OverviewQuery,
 ): Promise<OutboxOverview> {
   const { mark } = table.sql;
   const waitingMark = waitingMarkOf(broker);
@@ -52,11 +54,12 @@ export async function readOverview(
   // common.
   const firstMarkFrom = (parameterNumber: number): string =>
     `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= $${parameterNumber})`;
+  const isWanted = skipsWithdrawals ? ` AND topic <> '${WITHDRAWAL_TOPIC}'` : "";
   const oldestRowColumnSql = (column: string): string =>
-    `(SELECT ${column} FROM muon_outbox WHERE ${mark} >= $2 ORDER BY ${mark}, muon_outbox.position LIMIT 1)`;
+    `(SELECT ${column} FROM muon_outbox WHERE ${mark} >= $2${isWanted} ORDER BY ${mark}, muon_outbox.position LIMIT 1)`;
   const columnExpressions = [
     `(SELECT 1 FROM muon_outbox WHERE ${adoptable} ORDER BY ${mark} LIMIT 1) AS unmarked`,
-    `${firstMarkFrom(1)} AS shared, ${firstMarkFrom(2)} AS own, ${firstMarkFrom(3)} AS next`,
+    `${firstMarkFrom(1)} AS shared, ${oldestRowColumnSql("refused")} AS own, ${firstMarkFrom(3)} AS next`,
     `${oldestRowColumnSql("position")} AS head, ${oldestRowColumnSql(LANE_OF_ROW)} AS lane`,
     ...leftForServiceMarks.map((_, index) => `${firstMarkFrom(index + 4)} AS left${index}`),
   ];

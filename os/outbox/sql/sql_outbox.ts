@@ -21,6 +21,7 @@ import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,
   type BatchOutcome,
+  type LookOptions,
   OUTBOX_BATCH_SIZE,
   type OutboxEntry,
   type OutboxPollResult,
@@ -214,7 +215,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     );
   }
 
-  async look(broker: string): Promise<OutboxPollResult> {
+  async look(broker: string, options?: LookOptions): Promise<OutboxPollResult> {
     const { clock } = this.#options;
     const isInspectionDue = clock.now() - this.#inspectedAt >=
       INSPECTION_INTERVAL.least + INSPECTION_INTERVAL.times * (this.wait ?? 0);
@@ -225,7 +226,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
         await this.prepare();
       }
       await this.#brokerAliases.update({ publishes: true });
-      let pollResult = await this.#findLanes(broker);
+      let pollResult = await this.#findLanes(broker, options);
       if (isInspectionDue || this.lossDetector.isOutdated(pollResult.next)) {
         await this.lossDetector.check(broker);
       }
@@ -314,7 +315,8 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
    * {@link SqlOutbox.wakeRelays} when the transaction may have been committed.
    */
   protected expectEvents(events: readonly WaitingEvent[]): void {
-    for (const lane of new Set(events.map(({ lane = COMMON_LANE }) => lane))) {
+    const dueEvents = events.filter(({ at }) => at === undefined);
+    for (const lane of new Set(dueEvents.map(({ lane = COMMON_LANE }) => lane))) {
       this.#laneFinder.expectEvents(lane);
     }
   }
@@ -349,14 +351,15 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return trial?.repairAndTry(trialSubject) ?? this.repair();
   }
 
-  async #findLanes(broker: string): Promise<OutboxPollResult> {
+  async #findLanes(broker: string, options: LookOptions | undefined): Promise<OutboxPollResult> {
     const { clock, services } = this.#options;
     // In a namespace, take over only unmarked rows that were written in a namespace, because this process publishes no
     // others.
     const adoptableCondition = this.namespace === undefined
       ? IS_UNMARKED
       : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
-    let overview = await readOverview(this, { broker, adoptable: adoptableCondition, services });
+    const query = { broker, adoptable: adoptableCondition, services, ...options };
+    let overview = await readOverview(this, query);
     const { hasUnmarked, next: nextDueAt, servicesWithLeftEvents } = overview;
     const [waitingMark, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
     let enqueuedCount = 0;
@@ -375,7 +378,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       for (const ownLane of [COMMON_LANE, ...this.#ownLanes]) this.#laneFinder.expectEvents(ownLane);
       for (const ownLane of this.#ownLanes) this.#wakeByLane.get(ownLane)?.();
       if (enqueuedCount === OUTBOX_BATCH_SIZE) await this.pause();
-      overview = await readOverview(this, { broker, adoptable: adoptableCondition, services });
+      overview = await readOverview(this, query);
     }
     const { head, hasAnyBrokerEvents } = overview;
     await this.#laneFinder.found(broker, head);

@@ -77,9 +77,9 @@ export class Scheduler {
     this.#loop ??= this.#run();
   }
 
-  /** Checks for due messages again now. Call this method when this process has added a message. */
-  wake(): void {
-    this.#changeNotifier.wake();
+  /** Call this method when this process has added a message. It checks again now, unless a regular poll is early enough. */
+  expect(dueAt: number): void {
+    if (dueAt - this.#options.clock.wall() <= MAX_POLL_INTERVAL) this.#changeNotifier.wake();
     this.start();
   }
 

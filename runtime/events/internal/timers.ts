@@ -25,8 +25,18 @@ export interface TimerEntry {
   readonly replace?: (timer: ScheduledMessage) => Promise<boolean>;
 }
 
+/** Options of {@link FindTimer}. */
+export interface FindTimerOptions {
+  /** Whether the same search has just found nothing. An outbox may then take a shortcut. */
+  readonly isRepeated: boolean;
+}
+
 /** Finds the entries of a timer in an outbox. Resolves to `undefined` if the outbox cannot hold timers. */
-export type FindTimer = (topic: string, id: string) => Promise<readonly TimerEntry[] | undefined>;
+export type FindTimer = (
+  topic: string,
+  id: string,
+  options?: FindTimerOptions,
+) => Promise<readonly TimerEntry[] | undefined>;
 
 /** The places that may hold a timer. */
 export interface TimerPlaces {
@@ -76,7 +86,7 @@ export async function setTimer(
   }
   const receipt = await broker.publish(topic, message, { signal, at, delay });
   // Give way to a write that has set the timer meanwhile, because its withdrawal may have come before this publication.
-  if ((await findEntries()).some(isTimer)) {
+  if ((await outboxes?.findTimer(topic, id, { isRepeated: true }))?.some(isTimer)) {
     await cancelInBroker(broker, { topic, id, occurrence: message.header[OCCURRENCE_HEADER] });
   }
   return receipt;

@@ -69,7 +69,18 @@ export async function startTwo<S extends Storage>(create: CreateStorage<S>) {
     let hasEnded = false;
     await Promise.all([call.finally(() => hasEnded = true), world.until(() => hasEnded, 10)]);
   }
-  return { ...world, finish, shop: shop!, desk: desk!, processes, broker, hooks, published, timers };
+  return {
+    ...world,
+    storage: world,
+    finish,
+    shop: shop!,
+    desk: desk!,
+    processes,
+    broker,
+    hooks,
+    published,
+    timers,
+  };
 }
 
 /** Adds the tests for one kind of storage. */
