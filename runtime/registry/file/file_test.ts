@@ -134,6 +134,26 @@ for (const step of ["stat", "read"]) {
   });
 }
 
+test("a service does not seem gone if its process hands over and ends just after the listing", async () => {
+  const ended = new Set<string>();
+  const { files, open } = machine();
+  const processes = (own: string) => ({ own, hasEnded: (id: string) => ended.has(id) });
+  await using old = open({ processes: processes("here/1") });
+  await using successor = open({ processes: processes("here/2") });
+  await using reader = open({ processes: processes("here/3") });
+  await old.register(greeter("1", "old"), { ttl: 60_000 });
+  const { read } = files;
+  files.read = async (path) => {
+    files.read = read;
+    const bytes = await read.call(files, path);
+    await successor.register(greeter("1", "new"), { ttl: 60_000 });
+    await old.deregister(greeter("1", "old"));
+    ended.add("here/1");
+    return bytes;
+  };
+  assert.deepEqual(nodesOf(await reader.getService("greeter")), ["new"]);
+});
+
 test("only the user may read the directory and its files", async () => {
   const { files, open } = machine();
   await using registry = open();

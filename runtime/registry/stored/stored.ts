@@ -139,7 +139,14 @@ export class StoredRecords implements PolledBackend {
     this.address = options.store.address;
   }
 
-  async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
+  look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
+    return this.#look(services, MAX_LISTINGS);
+  }
+
+  async #look(
+    services: ReadonlySet<string> | undefined,
+    looksLeft: number,
+  ): Promise<readonly ServiceRecord[]> {
     const { clock } = this.#options;
     const beganAt = clock.now();
     const revision = await this.#store.revision();
@@ -165,7 +172,11 @@ export class StoredRecords implements PolledBackend {
         nodes.set(name, cached);
       }
     }
-    await this.#findEnded(nodes);
+    // Look again if a process has ended, because it may have handed over to a successor since the listing.
+    if (await this.#findEnded(nodes) && looksLeft > 1) {
+      this.#listedGroups.clear();
+      return await this.#look(services, looksLeft - 1);
+    }
     await this.#readRenewals(nodes);
     if (this.#lastPolledAt.size >= MAX_REMEMBERED_GROUPS) this.#lastPolledAt.clear();
     for (const group of groups) this.#lastPolledAt.set(group, beganAt);
@@ -418,10 +429,10 @@ export class StoredRecords implements PolledBackend {
     return endpoints;
   }
 
-  /** Finds the nodes whose processes have ended, and removes their records. */
-  async #findEnded(nodes: ReadonlyMap<string, CachedRecord>): Promise<void> {
+  /** Finds the nodes whose processes have ended, and removes their records. Returns whether it has found one. */
+  async #findEnded(nodes: ReadonlyMap<string, CachedRecord>): Promise<boolean> {
     const { processes, log } = this.#options;
-    if (processes === undefined) return;
+    if (processes === undefined) return false;
     const hasEndedByProcess = new Map<string, boolean>();
     for (const [name, cached] of nodes) {
       const id = cached.stored!.process;
@@ -446,6 +457,7 @@ export class StoredRecords implements PolledBackend {
         });
       }
     }
+    return hasEndedByProcess.values().some(Boolean);
   }
 
   /** Reads the renewals that are due: four times per time to live, and once more before a node counts as dead. */
