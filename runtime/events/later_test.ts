@@ -1,7 +1,8 @@
 /** Events for later, and other things that `publish` needs of its broker. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, createService, SILENT } from "../../mod.ts";
+import { connect, createService, MuonError, SILENT } from "../../mod.ts";
+import { isOfCall } from "../base/model/errors.ts";
 import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
@@ -77,6 +78,16 @@ test("the memory broker waits longer than a timer can, and for room", async () =
   assert.deepEqual(heard, []);
   await clock.advance(1_000);
   assert.deepEqual(heard, [..."abcd"]);
+});
+
+test("a caller learns nothing about the broker from a cancellation that fails", async () => {
+  const broker = createMemoryBroker({ system: createVirtualSystem() });
+  broker.cancel = broker.publish = () => Promise.reject(new MuonError("unavailable", "Redis at 10.0.0.2"));
+  await using service = createService({ ...inMemory(), name: "shop", broker, log: SILENT });
+  await service.start();
+  for (const call of [() => service.cancelEvent("due", "1"), () => service.publish("due", 1)]) {
+    await assert.rejects(call, (error) => error.status === "unavailable" && isOfCall(error));
+  }
 });
 
 test("wrong times are refused", async () => {

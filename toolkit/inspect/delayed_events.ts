@@ -23,6 +23,9 @@ import type { CommandLine } from "../process/command_line.ts";
 import { withKvOutboxes } from "./backlog.ts";
 import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";
 
+const NOT_FOUND_ADVICE =
+  "An outbox in SQL is searched only while its service runs, and a queue only if you name it";
+
 type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 type EventName = Readonly<Record<"topic" | "id", string>>;
 
@@ -108,7 +111,10 @@ async function findDelayedEvent(
     );
   }
   const [topic] = topics;
-  const notFound = new MuonError("not_found", [`No event ${id} waits for later`, ...problems].join(". "));
+  const notFound = new MuonError(
+    "not_found",
+    [`No event ${id} waits for later`, ...problems, NOT_FOUND_ADVICE].join(". "),
+  );
   if (topic === undefined) throw notFound;
   return { name: { topic, id }, sources: searchResults.filter(({ events }) => events.length > 0), notFound };
 }

@@ -55,17 +55,16 @@ export type FindElsewhere = (
 export class WrongBrokerError extends MuonError {
   constructor(
     topic: string,
-    { own, other, wasHeard }: {
+    { own, other }: {
       readonly own: string;
       readonly other: DurableSubscriber;
-      readonly wasHeard: boolean;
     },
   ) {
     super(
       "failed_precondition",
       `The event on "${topic}" reaches no queue: this process uses the broker ${own}, and the subscriber ` +
         `${other.service} uses ${other.broker}. Give all processes the same MUON_BROKER or --broker`,
-      { id: "muon.client", notProcessed: !wasHeard },
+      { id: "muon.client", notProcessed: true },
     );
   }
 }

@@ -284,9 +284,9 @@ export class Publisher {
     checkEventId(id, "The id of an event");
     refuseRepeatedEffect(`cancel an event on ${name}`);
     const broker = brokerOf(this.#options.broker, name);
-    const wasFound = await cancelTimer({ topic: name, id }, {
-      broker,
-      outboxes: await this.#options.outboxes?.(),
+    const outboxes = await this.#options.outboxes?.();
+    const wasFound = await cancelTimer({ topic: name, id }, { broker, outboxes }).catch((error) => {
+      throw error instanceof MuonError ? ofCall(error.at({})) : error;
     });
     if (wasFound === undefined) throw this.#noSchedule(name);
     return wasFound;
@@ -366,8 +366,10 @@ export class Publisher {
       await broker.learnAbilities();
       checkGuarantees(broker, name, options);
     }
+    // Check first, because a broker would store a refused event, and give it to the topic's first queue.
+    const checksElsewhere = !isExternal && this.#options.findElsewhere !== undefined;
+    if (checksElsewhere) await this.#checkElsewhere(name, provenance, { isUnheard: false });
     if (at !== undefined) {
-      await this.#checkElsewhere(name, provenance);
       // Only a timer whose id the program has chosen can have a namesake in an outbox.
       const outboxes = options.id === undefined || isSystemTopic(name)
         ? undefined
@@ -380,7 +382,9 @@ export class Publisher {
       message,
       isRelayed ? { signal, inSequence, deduplicationId } : { signal },
     );
-    if (!isExternal && this.#options.findElsewhere) await this.#checkElsewhere(name, provenance, receipt);
+    if (checksElsewhere && receipt.accepted === 0) {
+      await this.#checkElsewhere(name, provenance, { isUnheard: true });
+    }
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",
@@ -413,13 +417,17 @@ export class Publisher {
     return { id, header, body: encoded.body, key: options.key };
   }
 
-  /** Throws if a topic has queues only on other brokers. A subscription without a queue may have heard the event. */
-  async #checkElsewhere(topic: string, { isRelayed }: Provenance, receipt?: Receipt): Promise<void> {
+  /** Throws if a topic has queues only on other brokers. */
+  async #checkElsewhere(
+    topic: string,
+    { isRelayed }: Provenance,
+    { isUnheard }: { readonly isUnheard: boolean },
+  ): Promise<void> {
     const { findElsewhere, broker } = this.#options;
     const maxAge = isRelayed ? LOOK_ELSEWHERE.relayed : LOOK_ELSEWHERE.direct;
-    const other = await findElsewhere?.(topic, { maxAge, isUnheard: receipt?.accepted === 0 });
+    const other = await findElsewhere?.(topic, { maxAge, isUnheard });
     if (other === undefined) return;
-    throw new WrongBrokerError(topic, { own: broker.name, other, wasHeard: Boolean(receipt?.accepted) });
+    throw new WrongBrokerError(topic, { own: broker.name, other });
   }
 }
 

@@ -109,7 +109,8 @@ test("a listener hides no wrong broker, but a queue of a stopped service makes t
       await sim.sleep(2_000);
       return (await shop.use(outboxes).states())[0].refused;
     };
-    await assert.rejects(shop.publish(paid, "1"), { message: /reaches no queue/, notProcessed: false });
+    await assert.rejects(shop.publish(paid, "1"), { message: /reaches no queue/, notProcessed: true });
+    assert.deepEqual(await Array.fromAsync(shop.read(paid)), []);
     await assert.rejects(shop.publish(paid, "1", { delay: 1_000 }), { notProcessed: true });
     assert.equal(await refusedCount(), 1);
 

@@ -116,7 +116,11 @@ export function copyTests(create: CreateStorage): void {
 
   test("an event for the wrong broker is stored again when an operator reassigns it", async () => {
     await using world = await startTwo(create);
-    const metadata = { subscriber: "true", topic: "a", [DURABLE_BROKER_KEY]: "nats://b:4222" };
+    // This broker cannot list its queues, so only its response tells that nobody gets the event.
+    const { publish, can } = world.broker;
+    Object.assign(can, { durable: true });
+    world.broker.publish = async (...args) => ({ ...await publish(...args), accepted: 0 });
+    const metadata = { subscriber: "true", topic: "a", [DURABLE_BROKER_KEY]: "redis://b:6379" };
     for (const { mesh } of world.processes) {
       await mesh.registry.register({
         name: "shipping",

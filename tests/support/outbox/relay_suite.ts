@@ -200,12 +200,12 @@ export function relayTests(create: CreateStorage): void {
         return state.lanes.length === 0 && state.refused === 2;
       };
       await world.until(isRefused);
-      assert.deepEqual([shop.heard, (await shop.state()).misdirected], [["1", "2", "other"], misdirected]);
+      assert.deepEqual([shop.heard, (await shop.state()).misdirected], [["other"], misdirected]);
       assert.equal(world.logged(/their queues are on another broker/), 1);
 
       // The same broker gets another try, for the case that the subscriber has moved.
       assert.equal(await shop.reassign("redis://a:6379", "redis://a:6379"), 2);
-      await world.until(async () => shop.heard.length === 5 && await isRefused());
+      await world.until(isRefused);
 
       await shop.mesh.registry.deregister(record);
       const repaired = await world.process("b");
@@ -220,7 +220,7 @@ export function relayTests(create: CreateStorage): void {
       const { refused, misdirected: left } = await repaired.state();
       assert.deepEqual([repaired.heard, shop.heard.length, refused, left], [
         ["new", "1", "2"],
-        5,
+        1,
         0,
         undefined,
       ]);

@@ -52,7 +52,7 @@ export async function printDelayedEvents(
     const eventsForJson = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
     printJson(io, { later: eventsForJson });
   } else if (events.length === 0) {
-    io.out("No event for later was found.\n");
+    io.out("No event for later was found. An outbox in SQL is searched only while its service runs.\n");
   } else {
     const tableRows = events.map((
       delayedEvent,
