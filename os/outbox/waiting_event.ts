@@ -33,7 +33,7 @@ import {
   stripCredentials,
 } from "../../runtime/events/credentials.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
-import { uuid } from "../../runtime/base/system/entropy.ts";
+import { type Entropy, uuid } from "../../runtime/base/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { headersOfRecordFormat } from "./internal/record_format.ts";
@@ -219,7 +219,7 @@ export function encodeWaitingEvent(
       }),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
       ...intercepted !== undefined && { [INTERCEPTED_HEADER]: "1" },
-      [WRITE_ID_HEADER]: uuid(entropy),
+      [WRITE_ID_HEADER]: newWriteId(entropy),
     },
     body,
     broker: brokerName(),
@@ -239,7 +239,11 @@ export function waitingTimerOf(
   { topic, at, message: { id, key, header, body } }: ScheduledMessage,
   { brokerName, system: { entropy } }: Pick<ResourceContext, "system" | "brokerName">,
 ): WaitingEvent {
-  const ownHeaders = { [COMPLETE_HEADER]: "1", [INTERCEPTED_HEADER]: "1", [WRITE_ID_HEADER]: uuid(entropy) };
+  const ownHeaders = {
+    [COMPLETE_HEADER]: "1",
+    [INTERCEPTED_HEADER]: "1",
+    [WRITE_ID_HEADER]: newWriteId(entropy),
+  };
   const dueAt = Math.ceil(at);
   return {
     id,
@@ -251,6 +255,11 @@ export function waitingTimerOf(
     time: dueAt,
     at: dueAt,
   };
+}
+
+/** Returns 62 random bits. They suffice, because only the events of one position in an outbox need to differ. */
+function newWriteId(entropy: Entropy): string {
+  return uuid(entropy).slice(-17);
 }
 
 /** Returns the names of the services that a process runs. */

@@ -147,7 +147,7 @@ describe("the tables of the postgres broker", { skip }, () => {
     await publish("new");
     await sql(
       url,
-      "INSERT INTO muon_broker_relayed SELECT n, now() - interval '21 min' FROM generate_series(1, 3000) n",
+      "INSERT INTO muon_broker_relayed SELECT n, now() - interval '21 min' FROM generate_series(1, 60000) n",
     );
     await until(async () => (await sql(url, "TABLE muon_broker_relayed")).length === 1);
     await publish("new");

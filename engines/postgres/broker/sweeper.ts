@@ -33,6 +33,9 @@ const LOW_TRAFFIC_SWEEP_INTERVAL = 600_000;
 /** How long an unnamed queue is retained after the process of its subscription was last seen, in ms. */
 const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
 
+/** How many deduplication ids one statement deletes. It scans their table, because an index would slow each publication. */
+const RELAYED_PER_DELETE = 50_000;
+
 const DELETE_OLD_QUEUES_SQL = `
 WITH members AS (DELETE FROM muon_broker_member WHERE until < ${msFromNowSql(-UNNAMED_QUEUE_TTL)})
 DELETE FROM muon_broker_queue WHERE seen < ${msFromNowSql(-UNNAMED_QUEUE_TTL)} AND name IS NULL`;
@@ -48,8 +51,8 @@ WITH RECURSIVE ${distinctValuesSql("queue", "muon_broker_work")}, orphan AS (
 const DELETE_OLD_RELAYED_SQL = `
 WITH deleted AS (
   DELETE FROM muon_broker_relayed WHERE ctid = ANY (ARRAY(SELECT ctid FROM muon_broker_relayed
-    WHERE time < now() - interval '${DEDUPLICATION_WINDOW} ms' ORDER BY time LIMIT ${BATCH_ROWS} FOR UPDATE SKIP LOCKED)) RETURNING 1
-) SELECT FROM deleted HAVING count(*) = ${BATCH_ROWS}`;
+    WHERE time < now() - interval '${DEDUPLICATION_WINDOW} ms' LIMIT ${RELAYED_PER_DELETE} FOR UPDATE SKIP LOCKED)) RETURNING 1
+) SELECT FROM deleted HAVING count(*) = ${RELAYED_PER_DELETE}`;
 /** Lists the topics from the events table, so that it also finds topics that were published to only through SQL. */
 const LIST_TOPICS_SQL = `WITH RECURSIVE ${
   distinctValuesSql("topic", "muon_broker_event")

@@ -70,7 +70,8 @@ export function functionSettingsSql(schema: string): string {
  *     the last number.
  * - dead: the dead letters.
  * - later: the delayed events that are not due yet.
- * - relayed: the deduplication ids of the latest events from outboxes.
+ * - relayed: the deduplication ids of the latest events from outboxes. It is not logged, because no request that is on
+ *   its way outlasts a crash of the server.
  * - outgoing: the events of `muon_publish`, until their transaction commits.
  */
 const CREATE_TABLE_SQL: Readonly<Record<string, string>> = {
@@ -104,8 +105,7 @@ CREATE TABLE muon_broker_later(topic text COLLATE "C", id text COLLATE "C", numb
   at float8 NOT NULL, key text, header text NOT NULL, body bytea NOT NULL, PRIMARY KEY (topic, id));
 CREATE INDEX ON muon_broker_later(at, number);`,
   muon_broker_relayed: `
-CREATE TABLE muon_broker_relayed(id text COLLATE "C" PRIMARY KEY, time timestamptz NOT NULL DEFAULT now());
-CREATE INDEX ON muon_broker_relayed(time);`,
+CREATE UNLOGGED TABLE muon_broker_relayed(id text COLLATE "C" PRIMARY KEY, time timestamptz NOT NULL DEFAULT now());`,
   muon_broker_outgoing: `
 CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`,
 };

@@ -61,7 +61,7 @@ describe("redis broker", { skip }, () => {
     await until(async () => await admin.zcard(relayed) === 1);
     await publish("new");
     assert.equal(await admin.xlen(events), 1);
-    await admin.acl("SETUSER", "relay", "-zscore", "-zadd");
+    await admin.acl("SETUSER", "relay", "-zmscore", "-zadd");
     await publish("new");
     assert.equal(await admin.xlen(events), 2);
   });

@@ -117,20 +117,27 @@ for n = 1, topics do
   -- Redis undoes nothing, so a user without the right to the channel must fail before an event is stored.
   redis.call('PUBLISH', KEYS[3 * n - 2], '')
 end
+local relayed, ids, isCopy, newIds = KEYS[#KEYS - 1], {}, {}, {}
+for i = topics + 6, #ARGV, 6 do
+  if ARGV[i] ~= '' then ids[#ids + 1] = ARGV[i] end
+end
 -- Use pcall for the deduplication ids, so that a user without the rights for them can still publish.
-local relayed = KEYS[#KEYS - 1]
+for n, time in ipairs(ids[1] and redis.pcall('ZMSCORE', relayed, unpack(ids)) or {}) do
+  if time then isCopy[ids[n]] = true end
+end
 for i = topics + 1, #ARGV, 6 do
   local events, key, id = KEYS[3 * ARGV[i] - 2], ARGV[i + 4], ARGV[i + 5]
-  if id == '' or type(redis.pcall('ZSCORE', relayed, id)) ~= 'string' then
+  if not isCopy[id] then
     if key == '' then
       redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3])
     else
       redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3], 'key', string.sub(key, 2))
     end
-    -- Record the id only now, because XADD may fail.
-    if id ~= '' then redis.pcall('ZADD', relayed, t[1], id) end
+    if id ~= '' then isCopy[id], newIds[#newIds + 1], newIds[#newIds + 2] = true, t[1], id end
   end
 end
+-- Record the ids only now, because XADD may fail.
+if newIds[1] then redis.pcall('ZADD', relayed, unpack(newIds)) end
 redis.call('SADD', KEYS[#KEYS], unpack(ARGV, 1, topics))
 return receivers`,
   },

@@ -126,9 +126,11 @@ export class MemoryBus {
       this.#relayed = { current: new Map(), previous: this.#relayed.current, since: now };
     }
     const { current, previous } = this.#relayed;
-    const accepted = current.get(deduplicationId) ?? previous.get(deduplicationId) ??
+    // Add the topic, because two processes of a test may have the same seed, and so draw the same ids.
+    const name = `${topic} ${deduplicationId}`;
+    const accepted = current.get(name) ?? previous.get(name) ??
       this.publish(topic, message);
-    current.set(deduplicationId, accepted);
+    current.set(name, accepted);
     return accepted;
   }
 }
