@@ -367,6 +367,40 @@ export const WITHDRAWAL: Part = {
   },
 };
 
+/** With this address, the processes of other parts leave a replaced timer alone. */
+const REPLACED_TIMER_BROKER = "redis://Events.invalid/7";
+
+/** A timer of `publish` that has replaced the timer of a write, and so waits in its outbox. */
+export const REPLACED_TIMER: Part = {
+  since: "next",
+  async write(muon, options) {
+    const broker = { ...namedBroker(muon, options), address: REPLACED_TIMER_BROKER };
+    await using mesh = await muon.connect({ ...options, broker });
+    const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    await outbox.add("renewed", order(6), { id: "plan", delay: LONG });
+    await mesh.publish("renewed", order(7), { id: "plan", delay: LONG, metadata: { tenant: "beta" } });
+    return {};
+  },
+  async check(muon, options) {
+    const published: unknown[] = [];
+    const publish: Broker["publish"] = (topic, { id, header, body }) => {
+      published.push([topic, id, header.tenant, JSON.parse(text(body)).id]);
+      return Promise.resolve({ id, accepted: 1 });
+    };
+    const broker = { ...namedBroker(muon, options), address: REPLACED_TIMER_BROKER, publish };
+    await using service = muon.createService({ ...options, name: "plans", broker });
+    await service.start();
+    await openOutbox(muon, service, options.settings!.sql);
+    await until(async () => {
+      for (const { messages } of service.use(muon.outboxes!).keepers) {
+        await messages.deliverNow!("renewed", "plan");
+      }
+      return published.length > 0;
+    }, { what: "the timer" });
+    assert.deepEqual(published, [["renewed", "plan", "beta", order(7).id]]);
+  },
+};
+
 /** The topics of a transaction's events. Their order is not that of the alphabet. */
 const TRANSFER: readonly string[] = ["withdrawn", "deposited", "notified"];
 

@@ -34,6 +34,7 @@ import {
   MISDIRECTED,
   RECORDS,
   REFUSED,
+  REPLACED_TIMER,
   TRANSACTION_EVENTS,
   WITHDRAWAL,
 } from "./outbox_parts.ts";
@@ -102,6 +103,7 @@ export const STORE: Sample = store([
   FIRST_TIME_OF_JOB,
   RECORDS,
   WITHDRAWAL,
+  REPLACED_TIMER,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
@@ -165,6 +167,7 @@ export const OUTBOX: Sample = {
     LANES,
     RECORDS,
     WITHDRAWAL,
+    REPLACED_TIMER,
   ],
 };
 
