@@ -55,7 +55,8 @@ async function useQueue(space, admin) {
   await take(second);
   await store.publish([..."eee"].map((key, n) => ({ topic: "t", message: { ...messageOf(`${n}`), key } })));
   await take(second);
-  await store.publish([{ topic: "t", message: messageOf("unread") }]);
+  await store.publish([{ topic: "t", message: messageOf("unread"), deduplicationId: "1" }]);
+  await space.call("muonForgetRelayed", [space.key("relayed"), 0]);
   await store.renew(second, -1);
   const control = (script, ...args) =>
     space.call(script, [...space.groupKeys("t", "q"), space.key("postponed", "t", "q"), "q", ...args]);
