@@ -184,22 +184,31 @@ function layerTests(startWorld) {
   test("a connection that is cut before or after any statement leaves an order with its event, or neither", async () => {
     await using world = await startWorld();
     const { outbox, client, proxy } = world;
-    let cuts = 0;
-    for (let wasCut = true; wasCut; cuts++) {
+    const cutIds = [];
+    let orders = [];
+    for (let [attempt, passes, isDone] = [0, 0, false]; !isDone; attempt++) {
+      assert.ok(attempt < 200, "no cut has hit the response to COMMIT");
       // The pool gets a connection first, and the relay's statements are no part of the count.
       await world.until(() => world.first(world.shop.mesh, "warm").then(() => true, () => false), 0);
-      const id = String(cuts);
-      proxy.passes = cuts;
+      const id = String(attempt);
+      proxy.passes = passes;
       await world.transact(async (open) => {
         await client.run(open, `INSERT INTO orders VALUES ('${id}')`);
         await outbox.publish(open, "a", id, { id, delay: DAY });
       }).catch((error) => assert.ok(proxy.passes < 0, error));
-      wasCut = proxy.passes < 0;
+      const wasCut = proxy.passes < 0;
       proxy.passes = Infinity;
+      if (wasCut) cutIds.push(id);
+      else orders = await world.column("SELECT id FROM orders ORDER BY id");
+      // Go back if no cut has come after the commit, because the number of messages varies by a few.
+      passes += wasCut ? 1 : -3;
+      isDone = !wasCut && cutIds.some((cutId) => orders.includes(cutId));
     }
-    const orders = await world.column("SELECT id FROM orders ORDER BY id");
     assert.deepEqual(await world.column("SELECT id FROM muon_outbox ORDER BY id"), orders);
-    assert.ok(orders.length >= 2 && cuts - orders.length >= 10, `${orders.length} orders after ${cuts} cuts`);
+    assert.ok(
+      cutIds.filter((id) => !orders.includes(id)).length >= 10,
+      `${orders} after ${cutIds.length} cuts`,
+    );
   });
 
   test("a transaction publishes after the tables were dropped", async () => {
