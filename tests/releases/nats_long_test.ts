@@ -1,7 +1,14 @@
 /** A release and the current code on NATS. */
 // test: once
 import { operatorOf } from "../../engines/nats/test_support/operator.ts";
-import { DEAD_LETTER, FIRST_QUEUE_TIME, FOR_LATER, HISTORY, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import {
+  DEAD_LETTER,
+  FIRST_QUEUE_TIME,
+  FOR_LATER,
+  HISTORY,
+  RETRY,
+  UNORDERED_QUEUE,
+} from "./stored/broker_parts.ts";
 import { testExternalLetter } from "./stored/external_letter.ts";
 import { testLive } from "./stored/live.ts";
 import { broker, STORE } from "./stored/samples.ts";
@@ -13,7 +20,7 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
   testLive("store nats", { old, sample: STORE, url, skip });
   testLive("broker jetstream", {
     old,
-    sample: broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, FIRST_QUEUE_TIME, FOR_LATER]),
+    sample: broker([HISTORY, UNORDERED_QUEUE, DEAD_LETTER, RETRY, FIRST_QUEUE_TIME, FOR_LATER]),
     url,
     skip,
   });

@@ -6,7 +6,7 @@ import { connect, SILENT } from "../../mod.ts";
 import { releaseIn } from "./stored/release.ts";
 import { LAST_RELEASE } from "../../tools/releases.ts";
 import { foreignClient } from "../../engines/rabbitmq/test_support/brokers.ts";
-import { DEAD_LETTER, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { DEAD_LETTER, RETRY, UNORDERED_QUEUE } from "./stored/broker_parts.ts";
 import { testExternalLetter } from "./stored/external_letter.ts";
 import { testLive } from "./stored/live.ts";
 import { broker } from "./stored/samples.ts";
@@ -16,7 +16,7 @@ import { testChaos } from "../support/suites/event_chaos.ts";
 import { testPartners } from "./partners.ts";
 
 for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrSkip("rabbitmq"))) {
-  testLive("broker rabbitmq", { old, sample: broker([QUEUE, DEAD_LETTER, RETRY]), url, skip });
+  testLive("broker rabbitmq", { old, sample: broker([UNORDERED_QUEUE, DEAD_LETTER, RETRY]), url, skip });
   testExternalLetter("rabbitmq", {
     old,
     skip,

@@ -88,6 +88,8 @@ const queuePart = (
   },
 });
 export const QUEUE: Part = queuePart({}, { key: "ada" });
+/** A broker that keeps no order refuses a key. */
+export const UNORDERED_QUEUE: Part = queuePart({}, {});
 /** A queue on NSQ must say that it is not durable, and its events have no key. */
 const ON_NSQ = { durable: false };
 export const NSQ_QUEUE: Part = queuePart(ON_NSQ, {});
