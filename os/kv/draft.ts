@@ -164,7 +164,9 @@ export class Draft {
       this.isSent = true;
       const revision = await kv.commit(steps, options);
       if (revision !== undefined) {
-        afterCommit = events.flatMap((event) => store.committed(event, revision, this.call) ?? []);
+        afterCommit = events.flatMap((event): Promise<void> | never[] =>
+          store.committed(event, revision, this.call) ?? []
+        );
         return true;
       }
       for (const write of writesByFence.values()) await checkLocksAreHeld(kv, write, options);

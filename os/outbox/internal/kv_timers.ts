@@ -176,7 +176,7 @@ export class KvTimers {
       const { deletion } = await readTimerEntries(kv, address, name);
       if (deletion.length === 0) continue;
       // Leave an indexed version to the relay, as a write does. If it went now, another reader could miss both versions.
-      const conditions = deletion.flatMap(({ key, revision }) =>
+      const conditions = deletion.flatMap(({ key, revision }): KvStep | never[] =>
         revision === undefined ? [] : { key, revision }
       );
       timers.push({

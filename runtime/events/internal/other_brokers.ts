@@ -118,7 +118,7 @@ export function createOtherBrokerFinder(
 }
 
 function subscriptionsOf({ name: service, endpoints, nodes }: ServiceRecord): RegisteredSubscription[] {
-  const kinds = new Set(nodes.flatMap(({ metadata }) => metadata?.broker ?? []));
+  const kinds = new Set(nodes.flatMap(({ metadata }): string | never[] => metadata?.broker ?? []));
   return endpoints.flatMap(({ metadata: { topic, [DURABLE_BROKER_KEY]: durableOn } }) =>
     topic === undefined ? [] : Array.from(
       durableOn === undefined ? kinds : [durableOn],

@@ -378,13 +378,13 @@ export const REPLACED_TIMER: Part = {
     await using mesh = await muon.connect({ ...options, broker });
     const outbox = await openOutbox(muon, mesh, options.settings!.sql);
     await outbox.add("renewed", order(6), { id: "plan", delay: LONG });
-    await mesh.publish("renewed", order(7), { id: "plan", delay: LONG, metadata: { tenant: "beta" } });
+    await mesh.publish("renewed", "new", { id: "plan", delay: LONG, metadata: { tenant: "beta" } });
     return {};
   },
   async check(muon, options) {
     const published: unknown[] = [];
     const publish: Broker["publish"] = (topic, { id, header, body }) => {
-      published.push([topic, id, header.tenant, JSON.parse(text(body)).id]);
+      published.push([topic, id, header.tenant, JSON.parse(text(body))]);
       return Promise.resolve({ id, accepted: 1 });
     };
     const broker = { ...namedBroker(muon, options), address: REPLACED_TIMER_BROKER, publish };
@@ -397,7 +397,7 @@ export const REPLACED_TIMER: Part = {
       }
       return published.length > 0;
     }, { what: "the timer" });
-    assert.deepEqual(published, [["renewed", "plan", "beta", order(7).id]]);
+    assert.deepEqual(published, [["renewed", "plan", "beta", "new"]]);
   },
 };
 

@@ -404,7 +404,7 @@ test("muon events runs one waiting event now, and deletes another", async () => 
   for (const id of ["a", "b", "c"]) await service.publish("mail.due", id, { id });
   await until(async () => await states() === "a delayed,b delayed,c delayed");
 
-  assert.match(await muon("--delete a"), /needs the queue[^]*exit 2/);
+  assert.match(await muon("--delete a"), /No event a waits for later.*a queue only if you name it[^]*exit 1/);
   assert.match(
     await muon("--delete a --queue mail"),
     /Several topics[^]*--delete a --queue mail --topic mail.due/,
