@@ -23,7 +23,8 @@ async function idle(world: World, process: Awaited<ReturnType<World["process"]>>
   for (const word of ["own 1", "own 2"]) {
     world.clock.block(6_000);
     await process.write("a", word);
-    await world.until(() => process.heard.includes(word));
+    // Take small steps, because after five seconds a process at another address publishes the event instead.
+    await world.until(() => process.heard.includes(word), 10);
   }
 }
 
